@@ -1,7 +1,10 @@
 internal import Actors
 package import Dataflow
 
-/// An accepted control record that has not changed the graph yet.
+/// A change that the running dataflow has yet to make: relations to add, to drop or to build again.
+///
+/// It comes from an accepted control record, or from the driver itself when relations need a backfill. It waits in the
+/// ``ChangeQueue`` until ``GraphChanges`` carries it out.
 package struct Activation: Sendable {
     enum Change: Sendable {
         case deploy([RelationID], [GraphNode])
@@ -14,10 +17,10 @@ package struct Activation: Sendable {
     var change: Change
     /// The nodes that a drop removes.
     var removed: [GraphNode] = []
-    /// For a change that creates relations and also drops or renames others: those that it drops. They go on until the
-    /// new ones have their rows.
+    /// The relations that are dropped by a change that also creates relations. They keep running until the new
+    /// relations have their rows. It is nil if no names switch.
     var replaced: [RelationID]?
-    /// See ``NameSwitch/versions``. nil unless it is a switch or a rollback.
+    /// See ``NameSwitch/versions``. It is nil unless the change switches or rolls back a release.
     var versions: [RelationID: RelationID]?
     /// The catalog right after the record.
     let catalog: CatalogState
@@ -28,13 +31,13 @@ package struct Activation: Sendable {
     /// Whether shared operators must run again, to find their row errors.
     var repeatsErrors: Bool = false
 
-    /// nil for a record that does not change the graph.
+    /// Fails for a record that does not change the graph.
     package init?(version: Int64, record: ControlRecord, before: ControlState, after: ControlState) {
         self.version = version
         catalog = after.catalog
         switch record {
         case .change(let made):
-            // What it creates and drops again never runs.
+            // A relation that the same change creates and drops again never runs.
             let created: [RelationID] = made.operations.deployments.map(\.relation.id).filter {
                 after.catalog[$0] != nil
             }
@@ -57,8 +60,8 @@ package struct Activation: Sendable {
         }
     }
 
-    /// Existing relations that have no operators. The `others` have none either, and neither have their readers, also those
-    /// that were created meanwhile.
+    /// Makes a change that builds existing relations that have no operators. The `others` have none either, and neither
+    /// have the readers of `ids`, including readers that were created meanwhile.
     init(backfilling ids: Set<RelationID>, beside others: Set<RelationID>, version: Int64, _ controlState: ControlState)
     {
         self.version = version
@@ -68,7 +71,7 @@ package struct Activation: Sendable {
             controlState.missing(ids, beside: others.union(controlState.dependents(of: ids).subtracting(ids))))
     }
 
-    /// The relations of a backfill that has ended without them.
+    /// Makes a change that tries again to build the relations of a backfill that has not completed.
     init(again backfill: Backfill, _ controlState: ControlState) {
         self.init(backfilling: backfill.ids, beside: controlState.idle, version: backfill.version, controlState)
         repeatsErrors = backfill.hasMetErrors
@@ -76,7 +79,7 @@ package struct Activation: Sendable {
 
     var isDrop: Bool { if case .drop = change { true } else { false } }
 
-    /// Whether it installs the operator.
+    /// Whether the change installs the operator.
     func brings(_ id: OperatorID) -> Bool {
         switch change {
         case .deploy(_, let nodes), .build(_, let nodes): nodes.contains { $0.id == id }
@@ -90,7 +93,7 @@ package struct Activation: Sendable {
         }
     }
 
-    /// The tables that it names.
+    /// The tables among the change's relations.
     package var tables: Set<RelationID> { Set(ids.filter { catalog[$0]?.schema != nil }) }
 }
 

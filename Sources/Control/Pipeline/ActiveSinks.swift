@@ -3,7 +3,10 @@ internal import Cluster
 internal import Dataflow
 package import Log
 
-/// Which sinks run. ``SinkProgress`` decides what each of them writes, and ``Resumption`` how one is backfilled.
+/// Starts and stops the tasks that write sinks, so that a sink runs only while the main dataflow has its current input.
+///
+/// The ``Pipeline`` calls `review` after events, and passes on the answers to the effects that open, run and stop
+/// sinks. `SinkProgress` decides what each sink writes, and ``Resumption`` how a sink is backfilled.
 package struct ActiveSinks: Sendable {
     /// ```
     /// opening ──► resting ──the main dataflow has it──► running ──its input goes──► stopping ──► opening
@@ -13,10 +16,10 @@ package struct ActiveSinks: Sendable {
     package enum State: Sendable, Equatable {
         case opening
         case resting(last: SinkRecord?)
-        /// With the epoch from which the main dataflow has it.
+        /// The sink is writing. The main dataflow has had it since this epoch.
         case running(since: Epoch)
         case stopping
-        /// Until it is built again. Without an epoch, what it has written is not known.
+        /// The sink stays stopped until it is built again. Without an epoch, it is not known what the sink has written.
         case failed(String, since: Epoch?)
     }
 
@@ -28,7 +31,7 @@ package struct ActiveSinks: Sendable {
         case failed(String)
     }
 
-    /// By ``SinkDefinition/id``.
+    /// The state of each sink, by ``SinkDefinition/id``.
     package private(set) var states: [Int64: State] = [:]
     /// The sinks of the catalog.
     package private(set) var sinks: [SinkDefinition] = []
@@ -82,7 +85,8 @@ package struct ActiveSinks: Sendable {
         writtenInputs[id] = Set([last?.from, last?.to].compactMap { $0.map { $0.input ?? id } })
     }
 
-    /// A batch beyond the epochs is that of a later driver, or of another log.
+    /// Returns a sink's state after its log is opened. A batch beyond the known epochs comes from a later driver or
+    /// another log, so the sink fails.
     private func state(after last: SinkRecord?, reached epoch: Epoch) -> State {
         guard let end = last?.to.epoch, end > epoch else { return .resting(last: last) }
         return .failed("it has written epoch \(end), and the log's last one is \(epoch)", since: nil)
@@ -181,7 +185,8 @@ package struct ActiveSinks: Sendable {
         pass.effects.append(.stopSink(id))
     }
 
-    /// Where records were deleted, only a snapshot can show what a sink has written of an input.
+    /// Whether a sink must wait for a snapshot before it writes. Where records were deleted, only a snapshot can show
+    /// what the sink has written of an input.
     private func needsSnapshot(_ sink: SinkDefinition, _ last: SinkRecord?, _ controlState: ControlState) -> Bool {
         guard last == nil || last?.to.input != sink.input, controlState.hasCutTables,
             let relation = controlState.catalog[sink.relation]
@@ -191,7 +196,8 @@ package struct ActiveSinks: Sendable {
 
     // MARK: Another input
 
-    /// While the main dataflow has both inputs of a sink, their difference comes from the shards. nil if it needs a backfill.
+    /// Plans the switch of a sink to its next input. While the main dataflow has both inputs, their difference comes
+    /// from the shards. Returns nil if the sink needs a backfill instead.
     ///
     /// - Parameter coming: relations that the main dataflow does not have yet.
     func handover(to id: RelationID, coming: Set<RelationID>, _ dataflow: MainDataflow, _ controlState: ControlState)
@@ -232,14 +238,15 @@ package struct ActiveSinks: Sendable {
         } == true
     }
 
-    /// The sink goes on with the changes of the one that it follows.
+    /// Notes that a sink continues with the changes of the version that it replaces.
     mutating func keepChanges(of sink: RelationID, _ controlState: ControlState) {
         if let id: Int64 = controlState.catalog[sink]?.history?.id { keptUp.insert(id) }
     }
 }
 
 extension MainDataflow {
-    /// Whether a sink can go to its next input now. What has only just come gets its rows with the next epoch.
+    /// Whether a sink can switch to its next input now. A relation that was only just activated gets its rows with the
+    /// next epoch.
     func allows(_ handover: SinkHandover) -> Bool {
         isCommitted(handover.former.sink)
             && handover.next.inputs.allSatisfy { handover.hasSameRows == true ? isCommitted($0.owner) : has($0.owner) }

@@ -3,9 +3,10 @@ internal import Cluster
 internal import Dataflow
 internal import Log
 
-/// Versions of tables that need no old record, because they go on with what another version has made of these.
+/// Plans new versions of tables that need no old records, because they continue from the state of another version.
 extension BackfillPlanner {
-    /// nil unless the change has only one such table, and it can begin so.
+    /// Decides for a change that consists of one such table. Returns nil for any other change, or if the table cannot
+    /// begin this way.
     func decide(forSuccessor nodes: [GraphNode]) -> Decision? {
         guard change.slice == nil, change.ids.count == 1, let table: Relation = controlState.catalog[change.ids[0]],
             !dataflow.has(table.id), let schema: TableSchema = table.schema
@@ -19,7 +20,7 @@ extension BackfillPlanner {
         return .install(DataflowSetup(nodes: nodes, sources: [source]), reading: [:])
     }
 
-    /// Reads the topic for the new version, from where the former one is.
+    /// Makes a source that reads the topic for the new version, from the former version's position.
     private func source(after succession: TableSuccession) -> DataflowSetup.Source? {
         guard let own = succession.topic.tables.first(where: { $0.schema.id == succession.table.id }) else {
             return nil
@@ -31,7 +32,7 @@ extension BackfillPlanner {
 
     // MARK: Tables with a key
 
-    /// With more records that have a field for an added column, converting all rows is no slower.
+    /// The most records that a borrower reads again to fill added columns. With more, converting all rows is no slower.
     private static let rereadRecordsMax: Int64 = 1_000_000
 
     /// The new version borrows the former one's rows. First it reads the newest records again, if some have a field for an added column.
@@ -45,7 +46,7 @@ extension BackfillPlanner {
         case .any: return nil
         case .none: return .install(DataflowSetup(nodes: nodes, sources: [source]), reading: [:])
         case .behind(let reports):
-            // A version that is built again may have failed at just this.
+            // A version that is being built again may have failed in just this way, so only a new deployment tries it.
             guard case .deploy = change.change, lease.mayHaveOwnValues(controlState),
                 dataflow.sources.reports.all(of: succession.former.id).recordCount - reports.recordCount
                     <= Self.rereadRecordsMax
@@ -67,7 +68,7 @@ extension BackfillPlanner {
         }
     }
 
-    /// With fewer records, reading them all again is quicker than a snapshot.
+    /// The fewest records for which a table waits for a snapshot. With fewer, reading them all again is quicker.
     private static let recordsWorthSnapshot: Int64 = 100_000
 
     /// The table begins with its rows in a snapshot, or with those of its former version, and reads only the records behind these.
@@ -122,7 +123,7 @@ extension BackfillPlanner {
 }
 
 extension Relation {
-    /// Whether it is a table's new version that can begin with what its former version has made of the records.
+    /// Whether this is a new version of a table that can begin with the state of its former version.
     var mayTakeState: Bool { schema != nil && inheritance?.sameColumns != nil }
 }
 

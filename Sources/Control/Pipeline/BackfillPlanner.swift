@@ -3,25 +3,32 @@ internal import Cluster
 internal import Dataflow
 internal import Log
 
-/// Decides how the relations of a change get their rows. It changes nothing.
+/// Decides how the relations of a change get their rows.
+///
+/// A new relation must show the same rows as if it had always existed. Depending on what it reads, it can be installed
+/// at once, borrow another version's rows, start from running operators or a snapshot, or replay the log.
+/// ``GraphChanges`` makes a planner for a waiting change between two epochs, calls ``decide()``, and carries out the
+/// ``Decision``. The planner itself changes nothing, so it can be asked again later.
 struct BackfillPlanner {
     enum Decision {
-        /// For relations that are being built, or for a sink's log.
+        /// The change waits for relations that are being built, or for a sink's log to be opened.
         case wait
-        /// They need no record that was read already. The main dataflow gets them at once, and feeds in these views.
+        /// The relations need no record that was read already. The main dataflow gets them at once, and feeds in the
+        /// rows of these views.
         case install(DataflowSetup, reading: [RelationID: GraphInputs.Seed])
         case backfill(Backfill)
         /// Some operators come first, with the state of their equivalents. The change waits for them.
         case equivalentsFirst(Backfill)
-        /// For state that only the next snapshot will have.
+        /// The change waits for state that only the next snapshot will have.
         case awaitSnapshot
-        /// It reads these tables, which only borrow their rows so far.
+        /// The change reads these tables, which only borrow their rows so far and must be built first.
         case endLeases(Set<RelationID>)
-        /// These go together. The others follow in a change of their own.
+        /// These relations are built first, together. The others follow in a change of their own.
         case first(Set<RelationID>)
-        /// The others were suspended, dropped or built meanwhile.
+        /// Only these relations remain to be built. The others were suspended, dropped or built meanwhile.
         case only(Set<RelationID>)
-        /// They have no rows in this generation, maybe because what they read has none.
+        /// The relations get no rows in this generation. With `failWithInput`, that is because a relation that they
+        /// read has none.
         case fail(String), failWithInput(String)
         case suspend(String)
     }
@@ -46,7 +53,8 @@ struct BackfillPlanner {
         return .backfill(backfill)
     }
 
-    /// Empty unless the relation is a sink that has written something.
+    /// Returns the epochs at which a sink's last batch began and ended. The list is empty unless the relation is a sink
+    /// that has written something.
     private func endsOfLastBatch(of id: RelationID) -> [Epoch] {
         guard let sink = controlState.catalog[id].flatMap({ SinkDefinition($0, controlState.catalog) }),
             case .resting(let last)? = sinks.states[sink.id], let batch: SinkRecord = sink.written(last)
@@ -54,7 +62,7 @@ struct BackfillPlanner {
         return [batch.from?.epoch, batch.to.epoch].compactMap { $0 }
     }
 
-    /// `new` are the operators that the main dataflow lacks.
+    /// Decides for the `given` operators, which the main dataflow lacks.
     private func decide(_ given: [GraphNode], resuming resumption: Resumption?) -> Decision {
         let new: [GraphNode] = withOrphans(given)
         let inputs = GraphInputs(of: new, change.catalog)
@@ -85,14 +93,15 @@ struct BackfillPlanner {
         return .install(setup, reading: inputs.views)
     }
 
-    /// These operators, and the shared ones that nobody else brings, because whoever was to bring them has gone.
+    /// Returns the `new` operators, and any shared operators that no other change installs, because the relation that
+    /// was to install them is gone.
     private func withOrphans(_ new: [GraphNode]) -> [GraphNode] {
         let missing: Set<OperatorID> = GraphInputs(of: new, change.catalog).shared.subtracting(dataflow.nodes)
         let orphans: Set<OperatorID> = missing.filter { !isComing($0) }
         return orphans.isEmpty ? new : change.catalog.nodes(among: orphans.union(new.map(\.id)))
     }
 
-    /// nil if the main dataflow has all inputs.
+    /// Decides what to do about inputs that the main dataflow lacks. Returns nil if it has all of them.
     private func decide(lacking inputs: GraphInputs, tablesMayBorrow: Bool = false) -> Decision? {
         let missing: Set<RelationID> = inputs.tables.filter { !dataflow.has($0) }
         if let id: RelationID = missing.union(inputs.views.keys.filter { !dataflow.runs($0) }).min() {
@@ -126,7 +135,7 @@ struct BackfillPlanner {
         wereRead(Set(views.flatMap { controlState.tables(under: $0) }.map(\.id)))
     }
 
-    // MARK: As if they were new
+    // MARK: Building from the beginning
 
     private func backfillFromLog(_ new: [GraphNode], _ inputs: GraphInputs) -> Decision {
         let read: [OperatorID] =
@@ -140,7 +149,7 @@ struct BackfillPlanner {
         return backfill(new, behind: given, from: .log, shared: inputs.shared, seeds: inputs.views)
     }
 
-    /// Whose state new views start from. nil if they replay the log.
+    /// Returns which running state the new views may start from, or nil if they replay the log.
     private func reach(for new: [GraphNode], _ inputs: GraphInputs) -> ImportPlan.Reach? {
         let catalog: CatalogState = change.catalog
         // The rows of other views would otherwise come in one step of the main dataflow, for which all views wait.
@@ -171,7 +180,8 @@ struct BackfillPlanner {
             ? nil : .tables
     }
 
-    /// From the state of running operators: see ``ImportPlan``. nil if they must replay the log after all.
+    /// Plans a backfill from the state of running operators: see ``ImportPlan``. Returns nil if the views must replay
+    /// the log after all.
     private func backfillFromState(_ new: [GraphNode], _ inputs: GraphInputs, _ reach: ImportPlan.Reach) -> Decision? {
         let catalog: CatalogState = change.catalog
         func find(repeatsErrors: Bool) -> ImportPlan {
@@ -229,7 +239,8 @@ struct BackfillPlanner {
         return donors.isEmpty ? nil : donors
     }
 
-    /// `given` are the operators that the main dataflow does not take over.
+    /// Plans a backfill of the `new` operators. The `given` operators only feed them, and the main dataflow does not
+    /// take those over.
     private func backfill(
         _ new: [GraphNode], behind given: [GraphNode], from start: Replay.Start, shared: Set<OperatorID>,
         seeds: [RelationID: GraphInputs.Seed] = [:], imports: Backfill.Imports? = nil
@@ -295,7 +306,7 @@ struct BackfillPlanner {
         let past: ControlState = controlState.withFormerTables(of: first)
         let planner = ResumePlanner(
             dataflow: dataflow, badSnapshots: queue.badSnapshots, controlState: past)
-        // It may have inherited operators that still run, from a relation that was dropped since.
+        // The relation may have inherited operators that still run, from a relation that was dropped since.
         let new: [GraphNode] = own.filter { !dataflow.nodes.contains($0.id) }
         if let decision: Decision = decide(forEquivalentsOf: relations, new, planner) { return decision }
         let (group, choice) = planner.choose(relations, batches, after: change.departed?.progress)
@@ -311,7 +322,8 @@ struct BackfillPlanner {
         }
     }
 
-    /// What must happen before the first of the relations can take the state of its former version. nil if nothing must.
+    /// Returns what must happen before the first relation can take the state of its former version, or nil if nothing
+    /// must.
     private func decide(forEquivalentsOf relations: [Relation], _ own: [GraphNode], _ planner: ResumePlanner)
         -> Decision?
     {
@@ -345,14 +357,15 @@ struct BackfillPlanner {
         return .equivalentsFirst(backfill)
     }
 
-    /// Views that have borrowed until their tables had to be built go on with that, if these still have the lenders' rows.
+    /// Lets views whose leases were paused while their tables were built borrow again, if these tables still have the
+    /// lenders' rows.
     private func decide(forPausedLeasesOf relations: [Relation]) -> Decision? {
         let tables: [RelationID] = relations.compactMap { dataflow.pausedLeases[$0.id] }.flatMap(\.tables.values)
         guard !tables.isEmpty else { return nil }
         return queue.coming(dataflow).isDisjoint(with: tables) ? decide(lendingTo: relations) : .wait
     }
 
-    /// nil if none of the views can borrow the rows of its former version.
+    /// Lets views borrow the rows of their former versions. Returns nil if none of them can.
     private func decide(lendingTo relations: [Relation]) -> Decision? {
         let leases: [RelationID: StateLease] = StateLeases(dataflow: dataflow, controlState: controlState)
             .possibleLeases(for: relations)
@@ -430,14 +443,14 @@ struct BackfillPlanner {
 }
 
 extension DataflowSetup {
-    /// The nodes that get their rows from other operators of the same worker, and not from the snapshot.
+    /// The operators that get their rows from other operators of the same worker, and not from the snapshot.
     var refilledNodes: Set<OperatorID> {
         let conversions: [StateConversion] = (baseline?.successors ?? [:]).values.flatMap { $0.conversions ?? [] }
         let refilling = conversions.filter { $0.steps.contains { if case .refill = $0 { true } else { false } } }
         return Set(refilling.map(\.successor)).intersection(nodes.map(\.id))
     }
 
-    /// Rows must lie where the main dataflow has them.
+    /// Marks the `moved` operators as spread, so that their rows lie on the same workers as in the main dataflow.
     mutating func place(asIn moved: Set<OperatorID>) {
         let own: Set<OperatorID> = moved.intersection(nodes.map(\.id))
         spread = own.isEmpty ? nil : own

@@ -3,9 +3,12 @@ internal import Cluster
 internal import Dataflow
 internal import Log
 
-/// The changes that have not reached the main dataflow, and what has gone wrong with earlier ones.
+/// The changes that have not reached the main dataflow yet, and what has gone wrong with earlier ones.
+///
+/// ``GraphChanges`` adds each accepted change, and works through the queue between epochs. The queue splits a change
+/// into parts where relations must be built separately, and also takes backfills that the driver itself needs.
 struct ChangeQueue: Sendable {
-    /// In order.
+    /// The waiting changes, in the order in which they are tried.
     var waiting: [Activation] = []
     /// Relations that could not be built, and why.
     var failed: [RelationID: String] = [:]
@@ -13,7 +16,8 @@ struct ChangeQueue: Sendable {
     var badSnapshots: [RelationID: [(epoch: Epoch, reason: String)]] = [:]
     /// Views that are backfilled after a pause, with the numbers of their creation.
     private var paused: [(views: [RelationID: Int64], end: Instant)] = []
-    /// Changes that no record asks for get numbers below those of control records.
+    /// The last version given to a change that no control record asks for. These versions are negative, so they differ
+    /// from those of records.
     private var lastVersion: Int64 = -1
 
     /// The relations that waiting changes name.
@@ -37,11 +41,12 @@ struct ChangeQueue: Sendable {
         waiting.append(Activation(backfilling: ids, beside: others, version: newVersion(), controlState))
     }
 
-    /// So many relations get a backfill each. More are cut into ``groupCount`` groups, because planning each visits all.
+    /// Up to this many relations get a backfill each. More are cut into ``groupCount`` groups, because planning one
+    /// backfill visits all relations.
     private static let singlesMax: Int = 100
     private static let groupCount: Int = 16
 
-    /// The same, each by itself: one that is slow holds up none of the others.
+    /// Queues a separate backfill for each relation, so that a slow one holds up none of the others.
     ///
     /// - Parameter together: relations that share a checkpoint.
     mutating func backfillEach(
@@ -58,7 +63,7 @@ struct ChangeQueue: Sendable {
                 isOpen = false
                 continue
             }
-            // These could have been created by one change.
+            // Relations can share a backfill if one change could have created them.
             let isPlain: Bool =
                 relation.kind != .sink && relation.inheritance == nil && relation.sharesState != true
                 && !(hasCutTables && controlState.readsCutTable(relation.id))
@@ -79,7 +84,7 @@ struct ChangeQueue: Sendable {
         paused.append((views, end))
     }
 
-    /// Has views backfilled whose pause is over. Returns when the next one ends.
+    /// Queues the backfills of views whose pause is over. Returns when the next pause ends.
     mutating func endPauses(_ pass: Pass) -> Instant? {
         for (views, end) in paused where end <= pass.now {
             // Another view may have the name by now.
@@ -90,7 +95,7 @@ struct ChangeQueue: Sendable {
         return paused.map(\.end).min()
     }
 
-    /// The relations are gone, or suspended.
+    /// Cancels the pauses of relations that were dropped or suspended.
     mutating func forgetPauses(of ids: Set<RelationID>) {
         for index in paused.indices { paused[index].views = paused[index].views.filter { !ids.contains($0.key) } }
         paused.removeAll(where: \.views.isEmpty)
@@ -99,7 +104,7 @@ struct ChangeQueue: Sendable {
     /// Adds an accepted change. Some of its relations need changes of their own.
     mutating func add(_ whole: Activation) {
         let change: Activation = addSuccessors(of: whole)
-        // A sink that goes on where another one has stopped is no new one.
+        // A sink that continues where another version has stopped is not built as a new sink.
         for part in separate(change.ids.filter { change.catalog[$0]?.history != nil }, from: change) {
             // A view that takes the state of its former version needs a dataflow of its own, after its tables are there.
             let others: [RelationID] = part.ids.filter { part.catalog[$0]?.schema == nil }
@@ -107,10 +112,11 @@ struct ChangeQueue: Sendable {
         }
     }
 
-    /// So many views share a dataflow at most, because planning it compares each with all others.
+    /// The most views that share one dataflow, because planning it compares each view with all others.
     private static let equivalentsMax: Int = 200
 
-    /// Neighbours that take all state of their former versions borrow it together, or else read the snapshot in one dataflow.
+    /// Groups neighbouring relations that take all state of their former versions. A group borrows that state together,
+    /// or else reads the snapshot in one dataflow.
     private static func groups(of ids: [RelationID], _ catalog: CatalogState) -> [[RelationID]] {
         var groups: [[RelationID]] = []
         var isOpen: Bool = false
@@ -123,7 +129,7 @@ struct ChangeQueue: Sendable {
         return groups
     }
 
-    /// The first part keeps the version.
+    /// Splits the relations `apart` off into changes of their own. The first part keeps the change's version.
     private mutating func separate(_ apart: [RelationID], from change: Activation) -> [Activation] {
         guard case .deploy(let ids, let nodes) = change.change, !apart.isEmpty else { return [change] }
         var kinds: [Activation.Change] = Self.groups(of: apart, change.catalog).map { group in

@@ -4,15 +4,15 @@ internal import Log
 
 /// Tells the workers which dead letters go: those whose records were deleted, and those that were dismissed.
 struct DeadLetterOrders: Sendable {
-    /// Of the catalog, when it was last read. A trim changes it.
+    /// The catalog version that was last read. A trim changes that version too.
     private var version: Int64?
-    /// By table and partition.
+    /// By table and partition, the offset below which dead letters are removed.
     private var below: [RelationID: [Int: Int64]] = [:]
     private var isBelowDue: Bool = false
-    /// By table, those that go with the next step, and the number of the last amendment that dismissed some.
+    /// By table, the dismissed dead letters that the next step removes.
     private var dismissed: [RelationID: OffsetSet] = [:]
     private var lastDismissals: [RelationID: Int] = [:]
-    /// The last epoch with which some have gone.
+    /// The last epoch that removed dismissed dead letters.
     private var dismissedAt: Epoch = .min
 
     /// Returns whether something is new that needs an epoch.

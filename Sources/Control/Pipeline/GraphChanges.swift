@@ -3,12 +3,20 @@ internal import Cluster
 internal import Dataflow
 internal import Log
 
-/// Makes the changes of the graph between two epochs, and says when each has taken effect. ``BackfillPlanner`` decides how
-/// relations get their rows.
+/// Carries accepted changes of the catalog into the running dataflow, and says when each has taken effect.
+///
+/// The control state has a change as soon as its record is accepted, but the workers' graph can change only between two
+/// epochs. So `accept` queues the change, and the ``Pipeline`` calls `next` between epochs to begin the first change
+/// that need not wait. ``BackfillPlanner`` decides how the change's relations get their rows. When the workers have
+/// carried out the command, the pipeline calls `changed`.
+///
+/// The main dataflow runs one such command at a time. A change's version stays in ``pending`` until `finish` reports
+/// that the change has taken effect, or that it never will.
 struct GraphChanges: Sendable {
     /// What the main dataflow's present command does.
     private enum Underway: Sendable {
-        /// These relations come. With a version, they are tables, and that change ends with the command.
+        /// The command adds these relations. If `ends` is set, they are tables, and the change of that version ends
+        /// with the command.
         case add(Set<RelationID>, reading: [RelationID: GraphInputs.Seed], ends: Int64?)
         case drop(version: Int64)
     }
@@ -17,7 +25,7 @@ struct GraphChanges: Sendable {
     private(set) var pending: Set<Int64>
     private(set) var queue = ChangeQueue()
     private(set) var switches = Switches()
-    /// The versions that take effect with the recovery. nil before the generation is open.
+    /// The versions that take effect with the recovery, or nil before the generation is open.
     private var inherited: Set<Int64>?
     private var underway: Underway?
     /// Changes whose relations cannot be built, until the control log says that these are suspended.
@@ -56,7 +64,7 @@ struct GraphChanges: Sendable {
         return idle.union(missing)
     }
 
-    /// Work that is no change of the graph ends like one.
+    /// Registers work that does not change the graph, such as a partial replay, so that it is finished like a change.
     mutating func expect(_ version: Int64) { pending.insert(version) }
 
     mutating func accept(_ change: Activation, _ dataflow: inout MainDataflow, _ pass: inout Pass) {
@@ -70,7 +78,8 @@ struct GraphChanges: Sendable {
         pass.effects.append(.hurry)
     }
 
-    /// Relations that are resumed get another try. Those whose backfill has not noticed the suspension yet go on with that.
+    /// Gives resumed relations another try. A relation whose backfill has not noticed the suspension yet continues with
+    /// that backfill, and is left out of the returned change.
     private mutating func resuming(_ change: Activation, _ dataflow: MainDataflow, _ controlState: ControlState)
         -> Activation
     {
@@ -106,7 +115,7 @@ struct GraphChanges: Sendable {
             let place: Int = queue.waiting.firstIndex { $0.version == change.version } ?? position
             queue.waiting.remove(at: place)
             guard case .look = next else { return next }
-            // The end of a switch puts a drop before all others, and that comes next.
+            // The end of a switch puts a drop at the front of the queue, and that drop must come next.
             if place != position { position = 0 }
             wait = .none
         }
@@ -117,7 +126,7 @@ struct GraphChanges: Sendable {
         return .look(wait)
     }
 
-    /// nil if the relations must wait for others.
+    /// Begins to add a change's relations. Returns nil if they must wait.
     private mutating func add(
         _ change: Activation, _ sinks: inout ActiveSinks, _ dataflow: inout MainDataflow, _ pass: inout Pass
     ) -> Pipeline.Next? {
@@ -176,7 +185,7 @@ struct GraphChanges: Sendable {
         return .look(.none)
     }
 
-    /// A backfill goes on from its checkpoint if it can.
+    /// Asks the planner how a change's relations get their rows. A backfill continues from its checkpoint if it can.
     private func decide(
         _ given: Activation, _ sinks: ActiveSinks, _ dataflow: inout MainDataflow, _ controlState: ControlState
     )
@@ -194,12 +203,14 @@ struct GraphChanges: Sendable {
             if backfill.resumed != nil || !skipsDataflows { return .backfill(backfill) }
         case let other: if !skipsDataflows { return other }
         }
-        // Only the checkpoint had what the sink's earlier dataflows have left.
+        // The output of the sink's earlier dataflows was only in the checkpoint, which cannot be used. So the sink
+        // starts over.
         dataflow.checkpoints.forget(given.ids)
         return decide(given, sinks, &dataflow, controlState)
     }
 
-    /// Removes relations. nil if one of them is backfilled together with others that stay.
+    /// Begins to remove relations. Returns nil if the drop must wait, as when one of them is being backfilled together
+    /// with relations that stay.
     private mutating func drop(_ change: Activation, _ dataflow: inout MainDataflow, _ pass: inout Pass) -> Pipeline
         .Next?
     {
@@ -305,7 +316,8 @@ struct GraphChanges: Sendable {
         return false
     }
 
-    /// No snapshot has a table that borrows and has values of its own, and a retention waits for that. In microseconds.
+    /// How long a borrowing table may have values of its own, in microseconds. No snapshot has such a table, and
+    /// retention waits for a snapshot that does.
     private static let ownValuesTimeMax: Int64 = 60_000_000
 
     /// An epoch is committed. Ends the leases that cannot go on.
@@ -321,7 +333,8 @@ struct GraphChanges: Sendable {
         endLeases(of: ended, &dataflow, pass.controlState)
     }
 
-    /// The borrowers are built like relations that have lost their operators. The views over a table borrow again afterwards.
+    /// Ends leases, and queues the borrowers to be built like relations that have lost their operators. The views over
+    /// a table borrow again afterwards.
     private mutating func endLeases(
         of given: Set<RelationID>, _ dataflow: inout MainDataflow, _ controlState: ControlState
     ) {
@@ -345,7 +358,8 @@ struct GraphChanges: Sendable {
         queue.waiting.append(next)
     }
 
-    /// The change still waits. It tries another snapshot, or the log.
+    /// Notes the snapshot with which a backfill of equivalent operators has failed. Its change is still queued, and
+    /// next tries another snapshot or the log.
     mutating func giveUp(equivalents backfill: Backfill, _ reason: Backfill.Abort) {
         guard case .failed(let error) = reason, let epoch: Epoch = backfill.setup.baseline?.epoch else { return }
         for id in backfill.ids { queue.badSnapshots[id, default: []].append((epoch, error.message)) }
@@ -358,7 +372,7 @@ struct GraphChanges: Sendable {
         switch reason {
         case .cancelled: break
         case .outdated:
-            // Unless some of its relations are suspended, whoever waits for it waits on.
+            // Unless some of its relations are suspended, the backfill is queued again, and its change stays pending.
             guard let id: RelationID = backfill.ids.intersection(idle).min() else {
                 return queue.waiting.append(Activation(again: backfill, pass.controlState))
             }
@@ -373,13 +387,14 @@ struct GraphChanges: Sendable {
             guard let epoch: Epoch = backfill.setup.baseline?.epoch else {
                 return suspend(backfill.ids, backfill.version, error.message, &dataflow, &pass)
             }
-            // With another snapshot or the log, the next one may not fail.
+            // The next backfill may succeed with another snapshot, or with the log.
             for id in backfill.ids { queue.badSnapshots[id, default: []].append((epoch, error.message)) }
             queue.waiting.append(Activation(again: backfill, pass.controlState))
         }
     }
 
-    /// The relations have no rows in this generation.
+    /// Marks the relations as failed, so that they have no rows in this generation, and finishes their change with the
+    /// error.
     private mutating func fail(
         _ ids: Set<RelationID>, _ version: Int64, _ error: CoordinationError, _ dataflow: inout MainDataflow,
         _ pass: inout Pass
@@ -389,7 +404,7 @@ struct GraphChanges: Sendable {
         finish(version, error, &dataflow, &pass)
     }
 
-    /// The relations stay without operators until somebody resumes them.
+    /// Asks the control log to suspend the relations. They stay without operators until somebody resumes them.
     private mutating func suspend(
         _ ids: Set<RelationID>, _ version: Int64, _ reason: String, _ dataflow: inout MainDataflow, _ pass: inout Pass
     ) {
@@ -403,7 +418,8 @@ struct GraphChanges: Sendable {
         pass.effects.append(.suspend(ControlRecord.Suspend(views: views, epoch: nil, reason: reason), id))
     }
 
-    /// The control log says that relations are suspended. Returns false unless that is because they cannot be built.
+    /// Finishes a change whose relations were suspended because they cannot be built. Returns false if the suspension
+    /// had another cause.
     mutating func suspended(_ id: DataflowID, _ dataflow: inout MainDataflow, _ pass: inout Pass) -> Bool {
         guard let (version, reason) = refusals.removeValue(forKey: id) else { return false }
         finish(version, CoordinationError(.sourceFailed, reason), &dataflow, &pass)
@@ -416,7 +432,8 @@ struct GraphChanges: Sendable {
     // MARK: Relations that leave while all others go on
 
     private func detach(_ ids: Set<RelationID>, _ dataflow: inout MainDataflow, _ pass: inout Pass) {
-        // Workers have also given up what only relations would share that are still to come: these bring it again.
+        // Workers have also given up the operators that only relations still to come would share. Those relations
+        // install the operators again.
         let gone: Set<OperatorID> = dataflow.nodes.intersection(
             pass.controlState.missing(ids, beside: queue.coming(dataflow)).map(\.id))
         let replaced: [GraphNode] = switches.replaced(behind: gone, among: dataflow.nodes)
@@ -429,7 +446,7 @@ struct GraphChanges: Sendable {
         detach(idle, &dataflow, &pass)
     }
 
-    /// `ids` are backfilled together, once they have left with their readers. The `others` have no operators either.
+    /// Detaches `all` from the main dataflow, and queues one backfill for `ids`. The `others` have no operators either.
     mutating func backfillAgain(
         _ ids: Set<RelationID>, detaching all: Set<RelationID>, beside others: Set<RelationID>,
         _ dataflow: inout MainDataflow,
@@ -439,7 +456,8 @@ struct GraphChanges: Sendable {
         queue.backfill(ids, beside: others, pass.controlState)
     }
 
-    /// The same, each by itself, and after so many microseconds.
+    /// Detaches `all` from the main dataflow, and queues separate backfills for `ids`, to begin after `pause`
+    /// microseconds.
     mutating func backfillEach(
         of ids: Set<RelationID>, detaching all: Set<RelationID>, after pause: Int64, _ dataflow: inout MainDataflow,
         _ pass: inout Pass
@@ -449,7 +467,8 @@ struct GraphChanges: Sendable {
         queue.pause(ids, until: pass.now + pause, pass.controlState)
     }
 
-    /// The clock was ahead and goes back. Rows that expired cannot come back, so the clock's readers begin anew.
+    /// Builds the relations that read the clock again, after the clock has gone back. Running operators cannot bring
+    /// back rows that have expired.
     mutating func backfillClockReaders(_ dataflow: inout MainDataflow, _ pass: inout Pass) {
         let readers: Set<RelationID> = pass.controlState.clockReaders.subtracting(pass.controlState.idle)
         let installed: Set<RelationID> = readers.filter(dataflow.has)
@@ -460,8 +479,8 @@ struct GraphChanges: Sendable {
         backfillAgain(installed, detaching: readers, beside: others, &dataflow, &pass)
     }
 
-    /// The workers may have given up a view within a step, while a change dropped it. No record can suspend it then. The
-    /// changes of the sinks behind it lack some, so they are neither written nor handed over.
+    /// Gives up the sinks behind a view that the workers stopped within a step, while a change dropped it. No record
+    /// can suspend such a view. These sinks have missed changes, so their changes are neither written nor handed over.
     func giveUpSinks(
         behindLostViews reports: [StepReport], _ dataflow: inout MainDataflow, _ controlState: ControlState
     ) {
@@ -490,7 +509,8 @@ struct GraphChanges: Sendable {
         plan.superseded = switches.takeSuperseded()
     }
 
-    /// An epoch is committed. Its notice says which names have gone to other versions.
+    /// Ends the releases that are ready when an epoch is committed. The epoch's notice then says which names have gone
+    /// to other versions.
     mutating func endReleases(
         partial: Set<RelationID>, _ sinks: ActiveSinks, _ dataflow: inout MainDataflow, _ controlState: ControlState
     ) {
@@ -540,7 +560,7 @@ struct GraphChanges: Sendable {
         }
     }
 
-    /// The change has taken effect, or never will.
+    /// Reports that a change has taken effect or, with an error, that it never will.
     mutating func finish(
         _ version: Int64, _ given: CoordinationError?, _ dataflow: inout MainDataflow, _ pass: inout Pass
     ) {

@@ -14,7 +14,7 @@ package struct GraphInputs: Sendable {
     private(set) var views: [RelationID: Seed] = [:]
     /// Operators of other views between the tables and the new operators.
     private(set) var shared: Set<OperatorID> = []
-    /// Whether some of these read views.
+    /// Whether some of the shared operators read views.
     private(set) var passesViews: Bool = false
 
     package init(of nodes: [GraphNode], _ catalog: CatalogState) {

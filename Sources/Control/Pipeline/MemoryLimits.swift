@@ -2,7 +2,10 @@ internal import Actors
 internal import Dataflow
 internal import Log
 
-/// Views that outgrow their memory, or whose function gives no answer. They are suspended, and all others go on.
+/// Suspends views that outgrow their memory or whose function gives no answer, so that all other views can go on.
+///
+/// It puts the limits into each step's plan. If the workers report that they gave a view up, the step is held back
+/// until the control log has recorded the suspension.
 struct MemoryLimits: Sendable {
     /// The limits of single views, as of a version of the control state.
     private var known: (version: Int64, bytes: [RelationID: Int]) = (-1, [:])
@@ -48,7 +51,7 @@ struct MemoryLimits: Sendable {
         for report in reports { bytes.merge(report.overgrown ?? [:], uniquingKeysWith: max) }
         guard !bytes.isEmpty else { return false }
         let fault: String? = reports.compactMap(\.faults?.values).joined().min()
-        // Such a backfill has only copies. It fails, and the views go on.
+        // A backfill without relations of its own runs only copies. It fails, and the running views go on.
         if dataflow.backfills[id]?.ids.isEmpty == true {
             let error = CoordinationError(
                 .tooLarge, fault ?? "the slice does not fit in memory beside the view; replay a smaller one")

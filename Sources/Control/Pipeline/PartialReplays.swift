@@ -2,13 +2,16 @@ internal import Actors
 package import Dataflow
 internal import Log
 
-/// Backfills a slice of running views, in a dataflow with copies of them. The slice then replaces theirs, which changes no
-/// relation and needs no record. If a move or a failure stops it, its session or its job asks again, and it goes on from its checkpoint.
+/// Computes a slice of running views again, in a dataflow with copies of these views. The new slice then replaces
+/// theirs, which changes no relation and needs no control record.
+///
+/// Only one partial replay runs at a time. If a move or a failure stops it, its session or job asks again, and the
+/// replay continues from its checkpoint.
 package struct PartialReplays: Sendable {
-    /// The one that has not begun, and the last one.
+    /// The replay that was requested and has not begun yet.
     private var waiting: (version: Int64, slice: PartialBackfill)?
     private var last: (version: Int64, report: PartialBackfillReport?)?
-    /// The one whose slice the main dataflow is taking.
+    /// The backfill whose slice the main dataflow is taking over.
     private var joining: Backfill?
 
     package static let discarded = CoordinationError(.refused, "the replay was discarded")
@@ -18,10 +21,10 @@ package struct PartialReplays: Sendable {
 
     func isRunning(_ changes: GraphChanges) -> Bool { last.map { changes.pending.contains($0.version) } == true }
 
-    /// nil unless that replay was the last one, and has taken effect.
+    /// Returns the report of a replay, if that replay was the last one and has taken effect.
     package func report(of version: Int64) -> PartialBackfillReport? { last?.version == version ? last?.report : nil }
 
-    /// The name under which the progress of a view's replay is told.
+    /// The name under which the progress of a view's replay is published.
     package static func progressName(of view: RelationID) -> RelationID { RelationID(view.rawValue + " (replay)") }
 
     /// The version of a record's replay. It is below all that the driver gives to its own builds.
@@ -33,7 +36,7 @@ package struct PartialReplays: Sendable {
         }
     }
 
-    /// A dataflow has done a step. A replay ends if its record has ended.
+    /// Cancels a dataflow's replay after a step, if the replay's job was discarded.
     func review(_ id: DataflowID, _ dataflow: inout MainDataflow, _ controlState: ControlState) {
         guard let version: Int64 = dataflow.backfills[id]?.version, version == last?.version else { return }
         if Self.isDiscarded(version, controlState) { dataflow.backfills[id]?.abort(.cancelled) }
@@ -55,7 +58,7 @@ package struct PartialReplays: Sendable {
         pass.effects.append(.hurry)
     }
 
-    /// Between two epochs.
+    /// Begins the waiting replay, if there is one. Call it between two epochs.
     mutating func begin(_ changes: inout GraphChanges, _ dataflow: inout MainDataflow, _ pass: inout Pass) {
         guard let (version, slice) = waiting.take() else { return }
         do throws(CoordinationError) {
@@ -146,19 +149,20 @@ package struct PartialReplays: Sendable {
 /// New versions of views that run with only a slice, and take the rest from the old ones at their switch. No snapshot has
 /// them until then, so a later generation backfills them whole.
 struct PartialVersions: Sendable {
-    /// Each with the epoch from which its views have had it.
+    /// Each slice with its views, and the epoch from which they have had it.
     private var slices: [(slice: PartialBackfill, views: Set<RelationID>, since: Epoch)] = []
 
     var views: Set<RelationID> { Set(slices.flatMap(\.views)) }
 
-    /// The main dataflow adopts a backfill.
+    /// Remembers the slice of a backfill that the main dataflow adopts, if the backfill has built only a slice.
     mutating func add(_ backfill: Backfill, tables: Set<RelationID>, since: Epoch) {
         if let slice: PartialBackfill = backfill.setup.partialBackfill {
             slices.append((slice, backfill.ids.subtracting(tables), since))
         }
     }
 
-    /// A slice whose versions have got their names, before queries see that. If the rest is gone, they are backfilled whole.
+    /// Returns a slice whose versions have just got their names, so that it is completed before queries see the switch.
+    /// If the rest of the rows is gone, the versions are backfilled whole instead.
     mutating func takeDue(_ changes: inout GraphChanges, _ dataflow: inout MainDataflow, _ pass: inout Pass)
         -> PartialBackfill?
     {

@@ -3,15 +3,21 @@ internal import Cluster
 internal import Dataflow
 internal import Log
 
-/// All that the epochs of a generation are for. Each part is a value with its own state, which only this type can call.
+/// Connects the ``EpochDriver`` to everything that happens around epochs: changes of the graph, sinks, snapshots,
+/// holds, limits and moves.
 ///
-/// The ``EpochDriver`` calls it at fixed points, and it passes each call on. It decides nothing itself.
+/// Each of these jobs is a value with its own state, which only this type can change. The driver calls the pipeline at
+/// fixed points, and the pipeline passes each call on to the parts in the right order. A generation begins with `open`,
+/// `review` and `begin`. Each epoch then has `prepare` and `guardStep` before its step, and `accepts` and `committed`
+/// after it. Between two epochs come `change` and, after a command, `changed`.
+///
+/// The pipeline does no I/O. The parts append their effects to the ``Pass``.
 struct Pipeline: Sendable {
     /// What the main dataflow does next, between two epochs.
     enum Next {
-        /// It carries out a command.
+        /// The main dataflow carries out a command.
         case changing
-        /// It stands still until a backfill has taken its state.
+        /// The main dataflow stands still until a backfill has taken its state.
         case importing(DataflowID)
         case look(EpochDriver.Wait)
     }
@@ -39,7 +45,7 @@ struct Pipeline: Sendable {
         .init(changes: changes, sinks: sinks, snapshots: snapshots, deadLetters: deadLetters, replays: replays)
     }
 
-    /// Whether the main dataflow has the graph of the control state, but for backfills.
+    /// Whether the main dataflow has the graph of the control state, apart from relations that are being backfilled.
     var isSettled: Bool { changes.isSettled }
 
     var hasPaused: Bool { moves.hasPaused }
@@ -54,7 +60,7 @@ struct Pipeline: Sendable {
 
     // MARK: Events
 
-    /// Takes an event that nobody has asked for. Returns false for the others.
+    /// Handles an event that is a request from outside. Returns false if the event is instead the answer to an effect.
     mutating func take(request event: EpochDriver.Event, _ dataflow: inout MainDataflow, _ pass: inout Pass) -> Bool {
         switch event {
         case .accepted(let change): changes.accept(change, &dataflow, &pass)
@@ -65,7 +71,8 @@ struct Pipeline: Sendable {
 
         case .damaged:
             snapshots.noteDamage()
-            // An erasure asks for this too. Checkpoints may have the erased rows, and so may what backfills have still to write.
+            // An erasure sends this event too. Existing checkpoints may have the erased rows, and so may those that
+            // running backfills would still write.
             dataflow.checkpoints.forgetAll()
             for id in dataflow.backfills.keys { dataflow.backfills[id]?.hasCheckpoints = false }
         default: return false
@@ -73,7 +80,7 @@ struct Pipeline: Sendable {
         return true
     }
 
-    /// Takes the answer to an effect of a part. Returns a step that has waited for it, and counts now.
+    /// Handles the answer to a part's effect. Returns a step that was held back for this answer and now counts as done.
     mutating func take(answer event: EpochDriver.Event, _ dataflow: inout MainDataflow, _ pass: inout Pass) -> (
         DataflowID, [StepReport]
     )? {
@@ -102,7 +109,7 @@ struct Pipeline: Sendable {
         return nil
     }
 
-    /// After each event that the driver has asked for.
+    /// Opens, starts and stops sinks as needed, after each event that the driver has asked for.
     mutating func settle(_ dataflow: inout MainDataflow, _ pass: inout Pass) {
         if sinks.review(changes.queue, dataflow, &pass) { snapshots.request(&dataflow, &pass) }
     }
@@ -171,7 +178,7 @@ struct Pipeline: Sendable {
         changes.backfillClockReaders(&dataflow, &pass)
     }
 
-    /// Adds what the parts have to say to the workers, and to later generations.
+    /// Lets each part add its orders to an epoch's plan, and what later generations must know to the epoch's record.
     mutating func prepare(
         _ plan: inout StepPlan, _ record: inout EpochRecord, records: Int64, _ dataflow: inout MainDataflow,
         _ pass: Pass
@@ -194,7 +201,8 @@ struct Pipeline: Sendable {
         changes.queue.ids.union(slices.views).union(sinks.unreadable).union(changes.queue.failed.keys)
     }
 
-    /// Between two steps of a backfill. Returns true if it waits for a checkpoint.
+    /// Lets a backfill write a checkpoint between two steps. Returns true if the backfill must wait for that
+    /// checkpoint.
     func checkpoints(_ id: DataflowID, _ dataflow: inout MainDataflow, _ pass: inout Pass) -> Bool {
         guard var backfill: Backfill = dataflow.backfills[id] else { return false }
         defer { dataflow.backfills[id] = backfill }
@@ -202,7 +210,7 @@ struct Pipeline: Sendable {
             &backfill, isFree: snapshots.epoch == nil && !snapshots.isWanted, dataflow, &pass)
     }
 
-    /// Adds the limits that every step has. It reads so many `records`.
+    /// Adds the limits that every step has. `records` is the number of records that the step reads.
     mutating func guardStep(
         _ plan: inout StepPlan, records: Int64, _ dataflow: MainDataflow, _ controlState: ControlState
     ) {
@@ -218,7 +226,8 @@ struct Pipeline: Sendable {
         if plan.step == 1, let first: MoveOrder = moves.first { plan.move = first }
     }
 
-    /// A dataflow has done a step, maybe without some views. Returns false if the step does not count yet.
+    /// Reviews a finished step, in which the workers may have given up some views. Returns false if the step does not
+    /// count until their suspension is recorded.
     mutating func accepts(
         _ reports: [StepReport], of id: DataflowID, _ dataflow: inout MainDataflow, _ pass: inout Pass
     ) -> Bool {

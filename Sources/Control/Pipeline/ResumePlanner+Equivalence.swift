@@ -10,7 +10,8 @@ extension ResumePlanner {
         guard let successor: Inheritance = controlState.inheritance(of: relation.id, from: snapshot) else {
             return false
         }
-        // Then the main dataflow had all of its state, and knew that the rows were the same.
+        // The relation was borrowing at the snapshot, so the main dataflow had all its state and knew that the rows
+        // were the same.
         if snapshot.loans?[relation.id] != nil { return true }
         let former: [GraphNode] = formerNodes(of: relation, successor)
         let formerIDs: Set<OperatorID> = Set(former.map(\.id))

@@ -3,21 +3,22 @@ internal import Cluster
 package import Dataflow
 internal import Log
 
-/// How relations are built that must go on from where they were: views with state that only a snapshot has, and sinks
-/// that have written something.
+/// A plan to build relations that must continue from where they were: views with state that only a snapshot has, and
+/// sinks that have written something. ``ResumePlanner`` makes the plan, and ``BackfillPlanner`` turns it into a
+/// backfill.
 ///
-/// Their dataflow has copies of all operators between them and the tables. It begins with a snapshot or with the log, and
-/// stops where the last batch of a sink began and ended. Then it either catches up with the main dataflow, which takes the
-/// relations over, or the sink *departs*: its changes take back all rows of that input, and the next dataflow adds those of
-/// the next input. What is left is exactly the difference.
+/// The backfill's dataflow has copies of all operators between these relations and the tables. It begins with a
+/// snapshot or with the log, and stops where the last batch of a sink began and ended. Then it either catches up with
+/// the main dataflow, which takes the relations over, or the sink *departs* from its input: its changes retract all
+/// rows of that input, and the next dataflow adds the rows of the next input. What is left is exactly the difference.
 struct Resumption: Sendable {
-    /// In topological order, without those of tables.
+    /// The operators to run, in topological order, without the operators of tables.
     var nodes: [GraphNode]
-    /// nil to begin with the log.
+    /// The snapshot to begin with, or nil to begin with the log.
     var snapshot: SnapshotManifest?
-    /// Where batches began and ended, as far as that is not after the snapshot.
+    /// For each sink, the epochs up to the snapshot's at which its last batch began or ended.
     var cuts: [RelationID: [Epoch]] = [:]
-    /// The later ones that the dataflow has still to reach.
+    /// The ends of batches after the snapshot, which the dataflow has yet to reach.
     var stops: [SinkStop] = []
     var departure: Departure?
 
@@ -30,7 +31,7 @@ struct Resumption: Sendable {
 
     /// How far a sink's dataflows have come.
     struct Progress: Hashable, Sendable, Codable {
-        /// How many ends of its last batch lie behind them, and the epoch of the last one.
+        /// How many ends of the sink's last batch its dataflows have passed, and the epoch of the last such end.
         var pointsPassed: Int
         var cut: Epoch?
         /// A snapshot has a sink's changes, but not the rows that it has got. So after a dataflow that began with one, the next
@@ -44,14 +45,15 @@ struct Resumption: Sendable {
     }
 }
 
-/// Chooses how relations go on.
+/// Chooses where existing relations are built again from: a snapshot, the log, or nothing, as if they were new. It
+/// changes nothing.
 struct ResumePlanner {
     let dataflow: MainDataflow
     let badSnapshots: [RelationID: [(epoch: Epoch, reason: String)]]
     let controlState: ControlState
 
     enum Choice {
-        /// It is built as if it were new.
+        /// The relations are built as if they were new.
         case afresh
         case resume(Resumption)
         case impossible(String)
@@ -79,7 +81,8 @@ struct ResumePlanner {
                     "what it had written by epoch \(last.to.epoch) is not known: \(reason)\(failure). \(remedy)")
             )
         }
-        /// The first one and all that fit, unless they read one that does not.
+        /// Chooses the relations to build together: `first`, and each relation that `fits` accepts. A relation that
+        /// depends on a rejected one is left out too.
         func group(_ fits: ([Relation], Relation) -> Bool) -> [Relation] {
             let ids = Set(relations.map(\.id))
             var group: [Relation] = [first]
@@ -116,7 +119,7 @@ struct ResumePlanner {
             || relation.inheritsAllState && inherits(relation, controlState.feeders(of: relation), from: snapshot)
     }
 
-    /// Those that the relation's dataflow may begin with, the best first.
+    /// Returns the snapshots that the relation's dataflow may begin with, the best first.
     func snapshots(for id: RelationID) -> [SnapshotManifest] {
         let usable: [SnapshotManifest] = controlState.snapshots.reversed().filter { snapshot in
             snapshot.epoch <= dataflow.committed.epoch
@@ -127,9 +130,10 @@ struct ResumePlanner {
             + usable.filter { dataflow.doubtedSnapshots.contains($0.epoch) }
     }
 
-    /// The snapshot that a relation goes on from. nil to build it as if it were new.
+    /// Returns the snapshot that a relation continues from, or nil to build it as if it were new.
     ///
-    /// Views and upsert tables have their rows at hand. Then that is cheaper, and skips whatever came and went since.
+    /// A relation that reads only views and upsert tables finds their rows at hand. Building it anew is then cheaper,
+    /// and skips the rows that came and went since the snapshot.
     func baseline(of relation: Relation) -> SnapshotManifest? {
         guard relation.schema == nil,
             controlState.snapshots.contains(where: { controlState.begins(relation, with: $0) })
@@ -179,7 +183,8 @@ struct ResumePlanner {
         return hasRecords(for: way.nodes, behind: snapshot) ? way : nil
     }
 
-    /// The next dataflow of a sink whose last batch is `written`, after those that have passed so many of its ends.
+    /// Plans the next dataflow of a sink whose last batch is `written`. Earlier dataflows have `passed` that many ends
+    /// of the batch.
     private func choice(for sink: Relation, _ written: SinkRecord, passed: Int?) -> Choice {
         let first: Int64 = sink.history?.id ?? sink.sequence
         var points: [Point] = []
@@ -251,7 +256,8 @@ struct ResumePlanner {
         var input: Int64
     }
 
-    /// One input is followed for as long as the points are its own and the clock does not go back.
+    /// Plans a dataflow that follows one input of a sink, for as long as the points belong to that input and the clock
+    /// does not go back.
     private func resumption(
         of sink: Relation, _ input: SinkInput, _ points: [Point], passed: Int, _ snapshot: SnapshotManifest?
     ) -> Resumption {
@@ -278,7 +284,8 @@ struct ResumePlanner {
         return way
     }
 
-    /// Rows that have expired cannot come back.
+    /// Whether these operators would have to follow the clock backwards. They cannot, because expired rows do not come
+    /// back.
     func goesBack(_ nodes: [GraphNode], from: Int64?, to: Int64?) -> Bool {
         guard let from, let to, to < from else { return false }
         return nodes.contains { if case .temporal = $0.kind { true } else { false } }
@@ -302,7 +309,7 @@ extension ControlState {
     /// The operators of a view or a sink and all that feed them, without those of tables.
     func feeders(of relation: Relation) -> [GraphNode] { catalog.feeders(of: Set([relation.node].compactMap(\.self))) }
 
-    /// The nodes of tables with a key. Their rows can be taken back from a sink.
+    /// The upsert operators of tables with a key. Their rows can be retracted from a sink.
     package var seedingTables: [GraphNode] {
         nodes.filter { if case .upsert = $0.kind { true } else { false } }
     }
@@ -314,8 +321,8 @@ extension ControlState {
 }
 
 extension SinkInput {
-    /// What takes all rows back from the sink. nil unless they come from materialized views or these nodes of tables,
-    /// through operators without state.
+    /// Returns the seeds that retract all rows from the sink. Returns nil unless the rows come from materialized views
+    /// or from the operators `tables`, through operators without state.
     package func seeds(fromTables tables: [GraphNode], besideEvents: Bool = false) -> [StepPlan.Seed]? {
         var seeds: [OperatorID: StepPlan.Seed] = [:]
         var open: [GraphNode] = nodes.suffix(1)

@@ -2,33 +2,37 @@ internal import Actors
 internal import Cluster
 internal import Dataflow
 
-/// Views that take too long over an epoch. The epoch is committed without them, and they are backfilled beside the others.
+/// Keeps one slow view from delaying all others. If a view takes too long over an epoch, the epoch is committed without
+/// it, and the view is backfilled in the background.
 ///
-/// A backfill may read all records of a view. So a view that is too slow again and again pauses before it, for longer
-/// each time.
+/// A backfill may read all of a view's records. So a view that is too slow again and again pauses before its backfill,
+/// for longer each time.
 struct SlowViews: Sendable {
-    /// How often in a row a view was too slow, and since when it has kept up again. nil while it is not there.
+    /// How often in a row each view was too slow, and since when it has kept up again. `since` is nil while the view is
+    /// out of the main dataflow.
     private var setbacks: [RelationID: (count: Int, since: Instant?)] = [:]
-    /// The ``MainDataflow/activeVersion`` at the last look at them.
+    /// The ``MainDataflow/activeVersion`` at which the setbacks were last reviewed.
     private var reviewed: Int64 = 0
     private var hasCutTables = ByCatalog<Bool>()
 
     /// How many microseconds one view may work on a step for each of its records: many times what a join or an
     /// aggregate takes. A view that needs more holds up the others for as long as records come.
     private static let viewTimePerRecord: Int64 = 100
-    /// It may always take this long.
+    /// The lowest limit that the number of records can lead to, in microseconds.
     private static let viewTimeMin: Int64 = 1_000_000
     /// With fewer records than this, there is no stream that the view cannot keep up with. So it may take longer.
     private static let manyRecords: Int64 = 1_000
     private static let viewTimeForFew: Int64 = 3_000_000
-    /// The second pause in microseconds, since the first backfill begins at once. Each one is twice as long as the last.
+    /// The pause after a view's second setback, in microseconds. There is none after the first, and each later pause is
+    /// twice as long as the last.
     private static let pauseMin: Int64 = 10_000_000
-    /// The longest pause. A view that has kept up for this long begins anew.
+    /// The longest pause. If a view has kept up for this long, its setbacks are forgotten.
     private static let pauseMax: Int64 = 600_000_000
 
-    /// How long one view may work on a step.
+    /// Returns how many microseconds one view may work on a step, or nil for no limit.
     ///
-    /// Where records are gone, its backfill begins with a snapshot. nil if that would fail: then all take as long as they need.
+    /// Where records were deleted, a slow view's backfill must begin with a snapshot. If that would fail, there is no
+    /// limit.
     mutating func viewTime(records: Int64, canRestore: Bool, _ dataflow: MainDataflow, _ controlState: ControlState)
         -> Int64?
     {
@@ -37,7 +41,7 @@ struct SlowViews: Sendable {
         return min(dataflow.settings.viewTime, max(Self.viewTimeMin, records * Self.viewTimePerRecord))
     }
 
-    /// The main dataflow may have done its step without views that would have held it up.
+    /// Detaches the views that the workers gave up as too slow in this step, and queues their backfills.
     mutating func detach(
         _ reports: [StepReport], _ changes: inout GraphChanges, _ dataflow: inout MainDataflow, _ pass: inout Pass
     ) {
@@ -46,7 +50,7 @@ struct SlowViews: Sendable {
         let controlState: ControlState = pass.controlState
         let ids: Set<RelationID> = controlState.dependents(of: slow.filter { controlState.catalog[$0] != nil })
             .subtracting(controlState.idle)
-        // What reads them and is not there yet waits for them.
+        // Readers of the slow views that are not installed yet simply wait for them.
         let installed: Set<RelationID> = ids.filter(dataflow.has)
         guard !installed.isEmpty else { return }
         let now: Instant = pass.now

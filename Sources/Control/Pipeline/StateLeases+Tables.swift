@@ -3,7 +3,8 @@ internal import Cluster
 internal import Dataflow
 internal import Log
 
-/// The leases of tables with a key. No operator can read a table that borrows, so it does that only together with all its views.
+/// The leases of tables with a key. No operator can read a table that borrows, so a table borrows only together with
+/// all its views.
 extension StateLeases {
     /// How a new version borrows the rows of its former one. nil if it needs rows of its own.
     func lease(after succession: TableSuccession) -> StateLease? {
@@ -93,8 +94,9 @@ extension StateLeases {
         return (leases, reversed)
     }
 
-    /// How each borrower gets its state from a snapshot of the committed epoch, which `has` some relations. It lacks the tables that
-    /// have more than their lenders' rows, and the views over these.
+    /// Returns how each borrower gets its state from a snapshot of the committed epoch. `has` says which relations the
+    /// snapshot holds. The result leaves out the tables that have more than their lenders' rows, and the views over
+    /// these tables.
     func inheritances(fromSnapshotThat has: (Relation) -> Bool) -> [RelationID: Inheritance] {
         var successors: [RelationID: Inheritance] = [:]
         for (id, lease) in dataflow.leases {

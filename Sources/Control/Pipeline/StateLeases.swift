@@ -3,7 +3,8 @@ internal import Cluster
 internal import Dataflow
 internal import Log
 
-/// Decides when versions of views and tables borrow each other's rows (``StateLease``). It changes nothing.
+/// Decides when versions of views and tables borrow each other's rows (``StateLease``), so that a release need not keep
+/// the same state twice. It changes nothing itself; ``GraphChanges`` and ``BackfillPlanner`` act on its answers.
 ///
 /// A new version that could take all state of the former one borrows instead. When a borrower comes to serve, by a switch or a
 /// rollback, its lease is reversed. If that is not possible, or if the rows may differ, the lease ends and the borrower is built.
@@ -21,7 +22,7 @@ struct StateLeases {
         }.map(\.id)
     }
 
-    /// The leases of those of the views that need no operators of their own.
+    /// Returns a lease for each of these views that needs no operators of its own.
     ///
     /// - Parameter beforeTables: whether to assume that the new versions of their tables will come, with the same rows.
     func possibleLeases(for relations: [Relation], beforeTables: Bool = false) -> [RelationID: StateLease] {
@@ -52,7 +53,7 @@ struct StateLeases {
         return leases
     }
 
-    /// nil if the view cannot borrow, whatever its tables and other views do.
+    /// Returns the lease that a view could have, or nil if it cannot borrow whatever its tables and other views do.
     private func lease(for relation: Relation) -> StateLease? {
         guard controlState.member(below: WireVersions.safeDefaults) == nil, !dataflow.endedLeases.contains(relation.id),
             let lease: StateLease = dataflow.pausedLeases[relation.id] ?? firstLease(for: relation),
@@ -62,7 +63,7 @@ struct StateLeases {
         return lease
     }
 
-    /// How a new version would borrow from its former one. It has only the view's own operators.
+    /// Returns how a new version would borrow from its former version. The lease covers only the view's own operators.
     private func firstLease(for relation: Relation) -> StateLease? {
         guard relation.canBorrow, let successor: Inheritance = relation.inheritance,
             let tables: [RelationID: RelationID] = controlState.otherTables(under: relation.id, than: successor.from)
@@ -81,7 +82,8 @@ struct StateLeases {
             && lease.tables.allSatisfy { dataflow.haveJudgedAlike($0.key, $0.value, controlState) }
     }
 
-    /// A join keeps no rows of a side that it can find in a table. So both must have their tables in the same places.
+    /// Whether two operators read tables at the same inputs. They must, because a join keeps no rows of a side that it
+    /// can find in a table.
     private func looksUpAlike(_ id: OperatorID, _ equivalent: OperatorID) -> Bool {
         func isTable(_ id: OperatorID) -> Bool {
             guard let node: GraphNode = controlState.catalog.node(id) else { return false }
@@ -140,12 +142,13 @@ struct StateLeases {
 
     // MARK: Reversing
 
-    /// The borrowers that serve by the catalog. Queries get them only once they have operators.
+    /// The borrowers that the catalog names as the serving versions. Queries get them only once they have operators.
     var serving: Set<RelationID> {
         Set(dataflow.leases.keys.filter { controlState.catalog[$0].map { $0.inactive == nil } == true })
     }
 
-    /// What gives these borrowers the operators of their lenders, and the leases of the lenders then. nil if that is not possible.
+    /// Returns the setup that gives these borrowers the operators of their lenders, and the leases that the lenders get
+    /// in return. Returns nil if that is not possible.
     ///
     /// - Parameter leaving: operators that the catalog no longer has, and that nobody takes over between the same two epochs.
     func reversal(of borrowers: Set<RelationID>, besides leaving: [GraphNode]) -> (
@@ -208,7 +211,7 @@ struct StateLeases {
 }
 
 extension StateLease {
-    /// The lease of its lender, once the `borrower` has the state.
+    /// Returns the lease that the lender gets once `borrower` has the state.
     func reversed(to borrower: RelationID, equivalents: [OperatorID: OperatorID]) -> StateLease {
         var lease: StateLease = self
         lease.lender = borrower
@@ -241,7 +244,8 @@ extension ControlState {
 }
 
 extension MainDataflow {
-    /// Two versions of a table accept the same records until the new one serves. After that, only their counters tell.
+    /// Whether two versions of a table have accepted the same records. They do until the new version serves. After
+    /// that, only their counters can tell.
     func haveJudgedAlike(_ id: RelationID, _ other: RelationID, _ controlState: ControlState) -> Bool {
         guard has(id), has(other), let topic: ControlState.Topic = controlState.topics(of: [id]).first else {
             return false

@@ -1,19 +1,20 @@
 internal import Dataflow
 
-/// Changes that create relations and also drop or rename others (``NameSwitch``).
+/// Tracks changes that create relations and also drop or rename others (``NameSwitch``), so that queries always find
+/// rows under a name.
 ///
-/// The dropped relations stay in the main dataflow while the new ones are built, and queries read them. One notice says that
-/// the names have switched. Only then do they go. In the switch or rollback of a release, names, sinks and subscribers
-/// go to other versions at one epoch.
+/// The dropped relations stay in the main dataflow while the new ones are built, and queries read them. One notice says
+/// that the names have switched, and only then are the dropped relations removed. In the switch or rollback of a
+/// release, names, sinks and subscribers go to other versions at one epoch.
 struct Switches: Sendable {
     private var changes: [Int64: Activation] = [:]
-    /// Those that an epoch has told the workers of.
+    /// The versions of the switches that an epoch's plan has announced to the workers.
     private var told: Set<Int64> = []
 
     var versions: Set<Int64> { Set(changes.keys) }
     var isUnderway: Bool { !changes.isEmpty }
     var hasReleases: Bool { changes.keys.contains(where: isRelease) }
-    /// The nodes that go in the end.
+    /// The operators that are removed when the switches end.
     var removed: [GraphNode] { changes.values.flatMap(\.removed) }
 
     func isRelease(_ version: Int64) -> Bool { changes[version]?.versions != nil }
@@ -38,7 +39,7 @@ struct Switches: Sendable {
         return ids.isEmpty ? nil : ids
     }
 
-    /// The new relations of a change have their rows, or never will.
+    /// Ends a switch whose new relations have their rows, or never will.
     mutating func end(_ version: Int64, _ queue: inout ChangeQueue) {
         dropReplaced(of: version, &queue)
         changes[version] = nil
@@ -54,7 +55,7 @@ struct Switches: Sendable {
         return versions.subtracting(told).contains(where: isRelease)
     }
 
-    /// Has the relations removed that a change has dropped.
+    /// Queues the removal of the relations that a change has dropped.
     private mutating func dropReplaced(of version: Int64, _ queue: inout ChangeQueue) {
         guard var drop: Activation = changes[version], let ids = drop.replaced, !ids.isEmpty else { return }
         changes[version]?.replaced = []

@@ -3,14 +3,15 @@ internal import Dataflow
 
 /// Tells the workers of the rules for event times, and of the borders, that their tables have got since a dataflow was set up.
 struct TimeRuleOrders: Sendable {
-    /// Of the catalog, when it was last read.
+    /// The catalog version that was last read.
     private var version: Int64?
     private var rules: [RelationID: [TimeRule]] = [:]
     private var borders: [RelationID: [[Int: Int64]]] = [:]
     /// The dataflows that know these rules.
     private var told: Set<DataflowID> = []
 
-    /// A rule starts behind all records that earlier steps have read, so it is enough that the next step has it.
+    /// Adds the rules and borders to a plan, unless its dataflow knows them. A rule starts after all records that
+    /// earlier steps have read, so the next step is early enough.
     mutating func prepare(_ plan: inout StepPlan, _ controlState: ControlState) {
         if exchange(&version, with: controlState.catalogVersion) != controlState.catalogVersion {
             rules = [:]

@@ -2,16 +2,18 @@ internal import Actors
 package import Dataflow
 package import Log
 
-/// A violated expectation, and the last epoch without a violation. Or else dead letters that hold a whole view: see ``FailureHolds``.
+/// Keeps bad rows from readers, after an expectation was violated or while dead letters hold a whole view (see
+/// ``FailureHolds``).
 ///
-/// The views behind it are still computed, so they go on at once. But queries, subscribers and sinks get that epoch of an
-/// expectation, and no rows at all while dead letters hold a view.
+/// The views `behind` the hold are still computed, so they are up to date as soon as it ends. Under an expectation's
+/// hold, queries, subscribers and sinks get the last epoch without a violation. While dead letters hold a view, they
+/// get no rows at all.
 package struct ViewHold: Sendable, Codable, Hashable {
     /// The expectation, or the relation that has the dead letters.
     package var cause: RelationID
     package var since: CommitNotice.Stale
     package var behind: Set<RelationID>
-    /// Whether the shards still have that epoch.
+    /// Whether the shards still have the rows of the epoch `since`.
     package var isKept: Bool
     /// The view or sink whose ``FailureRule`` has made this hold. nil for the hold of an expectation.
     package var ruleOwner: RelationID?
@@ -34,7 +36,8 @@ package struct ViewHold: Sendable, Codable, Hashable {
 }
 
 extension [ViewHold] {
-    /// The oldest one that holds any of these relations. A hold of dead letters comes first, because it has no good epoch.
+    /// Returns the oldest hold over any of these relations. A hold of dead letters comes first, because it has no good
+    /// epoch.
     package func oldest(over ids: [RelationID]) -> ViewHold? {
         let own: [ViewHold] = filter { ids.contains(where: $0.behind.contains) }
         return own.first(where: \.isOfDeadLetters) ?? own.min { $0.since.epoch < $1.since.epoch }
@@ -43,15 +46,16 @@ extension [ViewHold] {
 
 /// What the record of an epoch says about the epoch before it. A new generation goes on from there.
 package struct RecordedHolds: Sendable, Codable, Hashable {
-    /// The expectations that have had their rows.
+    /// The expectations that have been computed and checked at least once.
     var checked: Set<RelationID>
     var since: [RelationID: CommitNotice.Stale]
 }
 
-/// Expectations that hold views. Workers tell with each step which ones have rows, so no bad epoch is ever shown.
+/// Begins and ends the holds of expectations. With each step, the workers report which expectations are violated, and
+/// the holds are reviewed before the epoch is published, so no bad epoch is ever shown.
 struct ViewHolds: Sendable {
     private var holds: [ViewHold] = []
-    /// nil if there are none.
+    /// The expectations that the workers must report on, or nil if none can hold views.
     private(set) var watched: Set<RelationID>?
     private var rules: [(id: RelationID, equivalent: RelationID?, isFormer: Bool, behind: Set<RelationID>)] = []
     private var checked: Set<RelationID> = []
@@ -61,7 +65,8 @@ struct ViewHolds: Sendable {
     /// The epoch before the last recorded one.
     private var beforeRecovered = EpochDriver.Committed()
 
-    /// Shards keep a held epoch for so many later epochs and records. Then queries compute it from a snapshot.
+    /// How many later epochs and records the shards keep a held epoch for. After that, queries compute it from a
+    /// snapshot.
     private static let (heldEpochsMax, heldRecordsMax): (Int64, Int64) = (2_000, 1_000_000)
 
     /// Returns the holds that an earlier generation has recorded.
@@ -126,7 +131,8 @@ struct ViewHolds: Sendable {
             // A new version goes on with the hold of the old one, since a correction may have left violations.
             let isNew: Bool = !checked.contains(id)
             let known: ViewHold? = own ?? (next + holds).first { isNew && $0.cause == equivalent }
-            // One that has stopped lets nothing through. In a switch, the former version may have given its state away.
+            // An expectation that has stopped keeps holding. In a switch, the former version may have given its state
+            // away.
             let isHeld: Bool =
                 isKnown ? violated.contains(id) || isFormer && own != nil && isSwitching : known != nil || !isNew
             if isKnown { checked.insert(id) }
