@@ -1,11 +1,12 @@
 package import Log
 
-/// A source that has work for nodes beside its task. They talk to the task through its positions.
+/// A source whose task can have other nodes read for it. These helpers communicate with the task through the source's
+/// positions.
 package protocol AuxiliaryTaskSource: SplitSource {
     /// Whether the task asks other nodes to read for it.
     func wantsHelp(_ positions: [String: [UInt8]]) -> Bool
 
-    /// Reads for the task, as long as that wants it. ``SourceTask/fence(helper:)`` shuts it out.
+    /// Reads for the task as long as it wants help. ``SourceTask/fence(helper:)`` stops a helper from appending.
     func help(as name: String, _ task: SourceTask) async throws(ConnectorError)
 
     /// While the task does not read: reports how many bytes the other side keeps for it, until it is cancelled.
@@ -14,7 +15,7 @@ package protocol AuxiliaryTaskSource: SplitSource {
 }
 
 extension SourceTask {
-    /// When it returns, the helper can append nothing before it has read the positions again.
+    /// Fences a helper. Once this returns, the helper can append nothing until it has read the positions again.
     package func fence(helper name: String) async throws(ConnectorError) {
         _ = try await stored.writer(ofHelper: name, host.log)
     }

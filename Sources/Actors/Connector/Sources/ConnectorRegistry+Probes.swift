@@ -6,7 +6,7 @@ internal import Reading
 package struct CheckResult: Sendable {
     package var missing: [String] = []
     package var notes: [String] = []
-    /// Of a source that was tried without columns.
+    /// The columns that were found for a source that was checked without any.
     package var columns: FoundColumns?
     /// The first rows as JSON objects, and why records were refused.
     package var rows: [String] = []
@@ -14,7 +14,7 @@ package struct CheckResult: Sendable {
 }
 
 extension ConnectorRegistry {
-    /// How many records a check shows, and how many are looked at to find columns.
+    /// A check shows `shownMax` records, and reads `samplesMax` to find columns.
     private static let (shownMax, samplesMax): (Int, Int) = (3, 200)
     private static let timeout: Duration = .seconds(25)
 
@@ -65,7 +65,7 @@ extension ConnectorRegistry {
         return try (result ?? .failure(.cancelled)).get()
     }
 
-    /// What the other side keeps while a table's source is not read.
+    /// Asks how long the external system keeps records while a table's source is not reading them.
     package func upstreamRetention(of table: TableSchema) async -> UpstreamRetention {
         do throws(ConnectorError) {
             return try await look(at: .source(table), table.connector, table.options, forRetention: true)
@@ -115,7 +115,7 @@ extension ConnectorRegistry {
         return findings
     }
 
-    /// Why a sink would stop at the columns of its target. Only tables have some.
+    /// The reasons why a sink's columns do not fit its target. Only targets that are tables can have any.
     package func schemaMismatches(of sink: SinkDefinition) async throws(ConnectorError) -> [String] {
         let hasTables: Bool =
             description(of: sink.connector)?.connection.contains { $0.name == "follow_columns" } == true

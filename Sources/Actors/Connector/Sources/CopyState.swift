@@ -1,11 +1,11 @@
 package import Dataflow
 internal import Synchronization
 
-/// How far the log has a table that is copied from another system.
+/// Says how complete the log's copy of an external system's table is.
 package struct CopyState: Sendable {
-    /// Whether it has all rows, with all columns that are asked for.
+    /// Whether the log has all rows, with all columns that are asked for.
     package var isComplete: Bool
-    /// Whether it gets no changes until a user has accepted a ``SchemaChange``.
+    /// Whether the table gets no changes until a user has accepted a ``SchemaChange``.
     package var isStopped: Bool
 
     package init(isComplete: Bool, isStopped: Bool = false) {
@@ -15,7 +15,7 @@ package struct CopyState: Sendable {
 }
 
 extension [SchemaChange] {
-    /// As a source has stored them.
+    /// Reads the schema changes that a source has stored among its positions for a topic's table.
     package init(of topic: String, in positions: [String: [UInt8]]) throws(ConnectorError) {
         self = try StoredJSON.value(positions[SchemaChange.positionName(topic)]) ?? []
     }
@@ -37,7 +37,7 @@ final class LiveSchemas: Sendable {
         state.withLock { $0 = ($0.version + 1, Dictionary(schemas.map { ($0.topic, $0) }) { $1 }) }
     }
 
-    /// Empty if there are none after this version.
+    /// Returns the schemas by topic, and updates `version`. The result is empty if nothing has changed since `version`.
     func take(after version: inout Int) -> [String: TableSchema] {
         let newest: (version: Int, byTopic: [String: TableSchema]) = state.withLock { $0 }
         return exchange(&version, with: newest.version) == newest.version ? [:] : newest.byTopic
@@ -76,7 +76,7 @@ extension TableSchema {
     /// The key that a copy gives the rows of a table without one.
     package static let numberColumn: String = "_row"
 
-    /// Whether it has that key.
+    /// Whether the table's key is the generated ``numberColumn``.
     package var isNumbered: Bool {
         primaryKey.count == 1 && columns[primaryKey[0]].name == Self.numberColumn
             && columns[primaryKey[0]].type == .uuid

@@ -10,7 +10,7 @@ package protocol DividedSource: ConnectorSource {
     /// The position from which the tasks begin, if they must agree on more than `position` says. By default, nil.
     func start(from position: WholePosition?, partitionCount: Int) throws(ConnectorError) -> WholePosition?
 
-    /// One position of those of all tasks, in their order. nil stands for a task that has read nothing.
+    /// Joins the positions of all tasks, given in task order, into one. nil stands for a task that has read nothing.
     func joined(_ positions: [WholePosition?], partitionCount: Int) throws(ConnectorError) -> WholePosition
 
     /// The next offset in each partition of its input. By default, nil: its input has no offsets.
@@ -24,7 +24,7 @@ package struct WholePosition: Sendable, Equatable {
 
     package init(_ bytes: [UInt8], identity: [UInt8]? = nil) { (self.bytes, self.identity) = (bytes, identity) }
 
-    /// A task's copy. nil if it has none.
+    /// Reads a task's copy of the position. Returns nil if the task has none.
     init?(ofTask index: Int, in positions: [String: [UInt8]]) {
         guard let bytes: [UInt8] = positions["position \(index)"] else { return nil }
         self.init(bytes, identity: positions["identity \(index)"])

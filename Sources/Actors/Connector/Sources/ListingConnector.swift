@@ -1,8 +1,8 @@
 package import Dataflow
 
-/// A table on a connector's other side.
+/// A table that exists in a connector's external system.
 package struct ListedTable: Sendable {
-    /// Without its schema.
+    /// The table's name without its schema.
     package let name: String
     /// The ways to write it in the option `table`, the most exact first.
     package let spellings: [String]
@@ -19,19 +19,21 @@ package enum TableFamily {
 
     /// The position that changes whenever the other side gets or loses a table.
     package static let listPosition: String = "tables"
-    /// With a table's most exact spelling: the position that says that it has had a source, and needs no new one.
+    /// This prefix and a table's most exact spelling name a position. It says that the table has had a source already,
+    /// and needs no new one.
     package static let takenPrefix: String = "taken/"
 }
 
 /// A connector that can say which tables its other side has.
 package protocol ListingConnector: ConnectorKind {
-    /// In a pattern, `*` stands for any text. For a source of a ``TableFamily``, a pattern may match nothing.
+    /// Lists the tables that match `patterns` but not `others`. In a pattern, `*` stands for any text. For a source of
+    /// a ``TableFamily``, a pattern may match nothing.
     func tables(like patterns: [String], except others: [String], _ options: OptionValues) async throws(ConnectorError)
         -> [ListedTable]
 }
 
 extension ConnectorRegistry {
-    /// - Parameter draft: it has the options, with those of its connection.
+    /// Lists the matching tables of the system that `draft` names. The draft's options include those of its connection.
     package func tables(like patterns: [String], except others: [String], for draft: TableSchema)
         async throws(ConnectorError) -> [ListedTable]
     {

@@ -1,14 +1,14 @@
 package import Log
 
-/// The positions of all splits of a source: the fold of the topic `_dataprism.splits.<source>`, to which all its tasks
-/// append.
+/// Keeps the positions of all splits of a source, by reading the topic `_dataprism.splits.<source>` in order. All tasks
+/// of the source append to that topic, together with the records that the positions cover.
 ///
 /// A record with the key `=name` sets a position, or removes it if it has no value. From time to time, a task appends a
 /// *summary* of all records below an offset X: a record `SX name` for each position, and then `EX`. The records below X
 /// can then go. This is a stored format.
 package actor PositionLog {
     package static let topicPrefix: String = "_dataprism.splits."
-    /// Names that begin with it are Dataprism's own.
+    /// Entries whose names begin with this prefix belong to Dataprism, and not to the connector.
     static let ownPrefix: String = "\0"
 
     nonisolated let partition: TopicPartition
@@ -21,7 +21,7 @@ package actor PositionLog {
     private struct Accumulated {
         var own: [String: [UInt8]] = [:]
         var positions: [String: [UInt8]] = [:]
-        /// What was read since the last summary, and the size of that.
+        /// The bytes that were read since the last summary (`added`), and the size of that summary (`summed`).
         var (added, summed): (Int, Int) = (0, 0)
 
         mutating func set(_ name: ArraySlice<UInt8>, _ value: [UInt8]?) {
@@ -38,9 +38,9 @@ package actor PositionLog {
         var cost: Int { key.count + (value?.count ?? 0) + PositionLog.recordCost }
     }
 
-    /// What a record counts as besides its bytes.
+    /// The bytes that each record counts as, in addition to its key and value.
     static let recordCost: Int = 256
-    /// A summary is due when so much was appended since the last one, and more than that one had.
+    /// A summary is due when this many bytes were appended since the last one, and more than twice that one's size.
     static let summaryBytes: Int = 256 << 10
 
     package init(topic: String, log: any EventLog) { (partition, self.log) = (TopicPartition(topic, 0), log) }
@@ -69,7 +69,7 @@ package actor PositionLog {
         return records
     }
 
-    /// nil if none is due.
+    /// The append that writes a summary. nil if none is due.
     func summary() -> PartitionAppend? {
         guard let next, fold.added > max(Self.summaryBytes, 2 * fold.summed) else { return nil }
         var records: RecordSet = RecordSet()
@@ -89,7 +89,7 @@ package actor PositionLog {
             do throws(LogError) {
                 try await readOn()
             } catch {
-                // Another task has summed up what was still to be read.
+                // Another task has written a summary and deleted the records that were still to be read.
                 guard error.code == .offsetOutOfRange else { throw ConnectorError(error) }
                 next = nil
             }

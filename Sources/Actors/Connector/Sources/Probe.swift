@@ -2,8 +2,8 @@ package import Dataflow
 package import Log
 package import Reading
 
-/// A look at the other side, for `dataprism connector check` and for `CREATE SOURCE` without columns. It must change
-/// nothing there, and take no message away.
+/// A request to a connector to inspect its external system, for `dataprism connector check` and for `CREATE SOURCE`
+/// without columns. The connector must change nothing there, and must not consume any message.
 package struct Probe: Sendable {
     package enum Subject: Sendable {
         /// Only the options of a connection are given.
@@ -14,19 +14,20 @@ package struct Probe: Sendable {
     }
 
     package let subject: Subject
-    /// With those of the connection.
+    /// The subject's options, including those of its connection.
     package let options: OptionValues
     package let format: any RecordFormat
     /// How many samples are wanted.
     package let samplesMax: Int
-    /// Set if it only compares a source or a sink with its other side: the positions of that source.
+    /// The source's positions. They are set only if the probe just compares a source or a sink with its external
+    /// system.
     package var positions: [String: [UInt8]]?
 
     package init(_ subject: Subject, options: OptionValues, format: any RecordFormat, samplesMax: Int) {
         (self.subject, self.options, self.format, self.samplesMax) = (subject, options, format, samplesMax)
     }
 
-    /// nil unless it looks at a source.
+    /// The table of the source that is probed. nil for a sink or a connection.
     package var table: TableSchema? { if case .source(let table) = subject { table } else { nil } }
 }
 
@@ -51,15 +52,15 @@ package struct Findings: Sendable {
     /// For a comparison: how a source's other side has changed, and why a sink would stop.
     package var changes: [SchemaChange] = []
     package var schemaMismatches: [String] = []
-    /// Only from a ``RetentionReportingConnector``.
+    /// How long the system keeps records. Only a ``RetentionReportingConnector`` sets it.
     var upstreamRetention: UpstreamRetention?
 
     package init() {}
 }
 
-/// The columns of a source.
+/// The columns and the key that were found for a source.
 package struct FoundColumns: Sendable {
-    /// Their names, types, modifiers, literal defaults and whether they may be NULL count.
+    /// The columns. Only their names, types, modifiers, literal defaults and nullability are used.
     package var columns: [ColumnSchema]
     /// The names of the primary key's columns.
     package var key: [String]
@@ -69,7 +70,7 @@ package struct FoundColumns: Sendable {
 
 /// A format whose records have a schema, or name one in a registry.
 package protocol DescribedFormat: RecordFormat {
-    /// nil if these samples do not tell.
+    /// Derives the columns from the samples in `findings`. Returns nil if these do not show them.
     func columns(of table: TableSchema, in findings: Findings) async throws(ConnectorError) -> FoundColumns?
 
     /// How the newest schema in the table's registry differs from the table.

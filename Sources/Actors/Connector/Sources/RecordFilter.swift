@@ -28,12 +28,13 @@ extension [any ConnectorKind] {
 }
 
 extension ConnectorSource {
-    /// Runs one task, and appends only what passes the screen.
+    /// Runs one task, and appends only the records that pass the filter.
     package func run(_ task: SourceTask, through screen: any RecordFilter) async throws(ConnectorError) {
         try await run(ConnectorWriter(task, task.tables[0], isWhole: task.count == 1, screen: screen))
     }
 
-    /// Shows the screen the records of all splits from the source's position on. It appends nothing and moves no position.
+    /// Shows the filter the records of all splits from the source's position on. It appends nothing and moves no
+    /// position.
     package func preview(_ task: SourceTask, through screen: any RecordFilter) async throws(ConnectorError) {
         let writer = try await ConnectorWriter(task, task.tables[0], isWhole: true, screen: screen, isPreview: true)
         var failure: ConnectorError?

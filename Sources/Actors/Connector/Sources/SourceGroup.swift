@@ -1,16 +1,17 @@
 package import Dataflow
 internal import Reading
 
-/// The tables that one source feeds, as the control log has them.
+/// The tables that one source feeds, as the control log describes them. They share the source's tasks and positions,
+/// and one append may span them. Most groups have one table.
 package struct SourceGroup: Sendable, Equatable, Codable {
-    /// The topic, if the table has a source of its own.
+    /// The table's topic if it has a source of its own. Otherwise the connector's name, a blank and the group's name.
     package var id: String
-    /// In order of their topics.
+    /// The tables, in the order of their topics.
     package var members: [Member]
     package var taskCount: Int
 
     package struct Member: Sendable, Equatable, Codable {
-        /// With the options of its connection.
+        /// The table's schema. Its options include those of its connection.
         package var schema: TableSchema
         package var partitionCount: Int
         /// The offset and the time of the control record that made the first table of its topic.
@@ -30,7 +31,7 @@ package struct SourceGroup: Sendable, Equatable, Codable {
             schema.topic == other.schema.topic && createdVersion == other.createdVersion
         }
 
-        /// Whether it was told to begin again after this version of the catalog.
+        /// Whether the table was reset at this version of the catalog or later.
         func isReset(after version: Int64) -> Bool { orders?.resetAt.map { $0 >= version } == true }
     }
 
@@ -38,7 +39,7 @@ package struct SourceGroup: Sendable, Equatable, Codable {
         (self.id, self.members, self.taskCount) = (id, members, taskCount)
     }
 
-    /// The tables share their positions, so none can wait alone.
+    /// Whether any table is paused. The tables share their positions, so that pauses all of them.
     package var isPaused: Bool { members.contains { $0.orders?.isPaused == true } }
 
     package var tables: [RelationID] { members.map(\.schema.id) }

@@ -1,14 +1,15 @@
 internal import Log
 internal import Synchronization
 
-/// What the node gives a task.
+/// The services of the node that a source's task uses.
 struct SourceHost: Sendable {
     let log: any EventLog
     let meter: SourceMeter
     var pace = EpochPace()
 }
 
-/// What a task reports, over all its tries.
+/// Collects what a source's task reports over all its tries: counts, lag, notes and phases. The task writes to it from
+/// any thread, and its ``Connector`` reads it for the status.
 final class SourceMeter: Sendable {
     struct Count {
         var records: Int = 0
@@ -20,10 +21,10 @@ final class SourceMeter: Sendable {
     }
 
     struct Figures {
-        /// By topic.
+        /// The appended records and bytes, by topic.
         var counts: [String: Count] = [:]
         var shown: [String: (text: String, isFailure: Bool)] = [:]
-        /// By topic. Those under nil are about all tables.
+        /// The notes for the user, by topic. Those under nil are about all tables.
         var notes: [String?: [String]] = [:]
         var lag: SourceLag?
         /// Whether the present try has come as far as the source's own code.
@@ -75,7 +76,7 @@ final class SourceMeter: Sendable {
         if !state.withLock({ exchange(&$0.hasCaughtUp, with: true) }) { phasesChanged?.notify() }
     }
 
-    /// Returns when the log has these phases.
+    /// Declares the tables' phases, and returns once the log has them.
     func declare(_ phases: [String: SourcePhase]) async throws(ConnectorError) {
         let number: Int = state.withLock { figures in
             figures.declared = phases

@@ -18,13 +18,13 @@ package enum SourcePhase: String, Hashable, Sendable, Codable {
     /// The table gets no changes, because its source is paused, is held or fails.
     case stopped
 
-    /// Whether answers over the table need no mark.
+    /// Whether the table is complete, so that answers over it need not be marked as incomplete.
     package var isComplete: Bool { self == .live || self == .finished }
 }
 
 /// What one task knows about the phases of its tables at one moment.
 package struct TaskPhases: Sendable {
-    /// By topic. A table is missing while the task cannot tell, so that the log's last word about it stays.
+    /// The phases by topic. A table is left out while the task cannot tell, so that the log keeps its last phase.
     package var byTopic: [String: SourcePhase] = [:]
     /// Counts the task's declarations. Pass it to ``Connector/confirmPhases(_:)`` once the log has these phases.
     package var declaration: Int = 0

@@ -2,12 +2,16 @@ internal import Dataflow
 internal import FoundationEssentials
 package import Log
 
-/// One try of one task of a source. It does what ``SplitMove`` decides, and then runs the source.
+/// Starts one task of a source. ``Connector`` calls ``run(_:)`` for each try.
+///
+/// A try opens the task's writer, which fences the task's previous process, and reads the stored positions. If the
+/// source's tables or its number of tasks have changed, it carries out the steps that ``SplitMove`` decides on. Only
+/// then does it run the connector's own code.
 package struct SourceStart: Sendable {
     package let group: SourceGroup
     let schemas: LiveSchemas = LiveSchemas()
     let index: Int
-    /// Of the catalog that the group is from.
+    /// The version of the catalog that ``group`` was taken from.
     let version: Int64
     let connectors: ConnectorRegistry
 
@@ -15,7 +19,7 @@ package struct SourceStart: Sendable {
 
     private static let planName: String = "plan"
 
-    /// A group without tables only cleans up.
+    /// If `group` has no tables, the task only cleans up after the dropped ones.
     package init(_ group: SourceGroup, task index: Int, version: Int64, _ connectors: ConnectorRegistry) {
         (self.group, self.index, self.version, self.connectors) = (group, index, version, connectors)
     }
@@ -74,7 +78,8 @@ package struct SourceStart: Sendable {
         try await DedicatedThread().run { () async throws(ConnectorError) in try await source.run(writer) }
     }
 
-    /// Such a source keeps what it had before there were tasks, until somebody divides or resets it.
+    /// Whether the source runs without a stored plan. A source with one task keeps its single position in the older
+    /// format until it is divided or reset.
     private func needsNoPlan(_ stored: PositionLog, _ log: any EventLog) async throws(ConnectorError) -> Bool {
         guard group.taskCount == 1, group.members.allSatisfy({ $0.orders?.resetAt == nil }) else { return false }
         guard SourceHistory(of: group.members[0].schema) == nil else { return false }
@@ -85,7 +90,7 @@ package struct SourceStart: Sendable {
         }
     }
 
-    /// nil while the task must wait.
+    /// The steps to take before reading. nil while the task must wait for task 0.
     private func steps(from plan: Plan?) throws(ConnectorError) -> [SplitMove.Step]? {
         switch SplitMove.decide(task: index, of: group, at: version, stored: plan) {
         case .wait: return nil
@@ -146,7 +151,8 @@ package struct SourceStart: Sendable {
         }
     }
 
-    /// Each table is an entry of its own, because a group may have hundreds.
+    /// The prefix of the plan's entries for its tables. Each table has its own entry, because a group may have
+    /// hundreds.
     private static let memberPrefix: String = "table "
 
     private func write(
@@ -252,7 +258,7 @@ package struct SourceStart: Sendable {
         try connectors.source(for: connectors.tables(of: members))
     }
 
-    /// The entry that says whose positions these are. They stay when a table is dropped.
+    /// The entry that names the connector that wrote the positions, which outlive a dropped table.
     private static let connectorName: String = "connector"
 
     private func reads(fromServerOf other: SourceGroup.Member) -> Bool {

@@ -3,9 +3,16 @@ package import Log
 package import Reading
 internal import Synchronization
 
-/// One of the tasks of a ``SplitSource``: a fenced writer, and the positions of all splits.
+/// The interface through which one task of a ``SplitSource`` reads positions and appends records.
+///
+/// The source finds its splits with `owns`, and reads where they stand with ``positions()``. It then puts records and
+/// their new positions into a ``TaskBatch``, and calls ``append(_:)`` or ``submit(_:synced:)``. A background task joins
+/// waiting batches into appends, so the source can read on while the log syncs.
+///
+/// Batches reach the log in order, and each is atomic. After a failed append, no later batch is appended. The writer is
+/// fenced when the task starts elsewhere, so the positions always match the records in the log.
 package final class SourceTask: Sendable {
-    /// From 0.
+    /// The task's number, from 0.
     package let index: Int
     /// How many tasks the source has. When that changes, all end before any begins.
     package let count: Int
@@ -25,14 +32,14 @@ package final class SourceTask: Sendable {
     private let placements: Mutex<[String: KeyPlacement]> = Mutex([:])
     /// Notified when something was submitted.
     private let signal = AsyncSignal()
-    /// Notified when that must not wait for more.
+    /// Notified when the submitted batches must be appended without waiting for more.
     private let urgency = AsyncSignal()
 
     /// Records on their way to the log.
     private struct Pending {
         var appends: [PartitionAppend] = []
         var positions: [String: [UInt8]?] = [:]
-        /// By topic.
+        /// The records and bytes, by topic.
         var counts: [String: SourceMeter.Count] = [:]
         var size: Int = 0
         var synced: [@Sendable () -> Void] = []
@@ -66,9 +73,9 @@ package final class SourceTask: Sendable {
     /// The least distance between two such times, in microseconds. A look-up dates the rows of a copy into that gap.
     private static let orderStep: Int64 = 1000
 
-    /// A larger append costs more for its bytes than for its sync.
+    /// Batches stop waiting for more at this size. A larger append costs more for its bytes than for its sync.
     private static let gatheredBytesMax: Int = 256 << 10
-    /// If so many bytes wait for the log, ``submit(_:synced:)`` waits, too.
+    /// ``submit(_:synced:)`` waits when this many bytes are waiting for the log.
     private static let pendingBytesMax: Int = 8 << 20
 
     init(
@@ -89,7 +96,7 @@ package final class SourceTask: Sendable {
     /// Whether this task reads the split with this number. Numbers from 0 are spread evenly.
     package func owns(_ split: Int) -> Bool { split % count == index }
 
-    /// The same for splits that have only a name.
+    /// Whether this task reads the split with this name.
     package func owns(_ split: String) -> Bool { Origin(name: split).partition(among: count) == index }
 
     /// The positions of all splits, also those of other tasks, as the log has them now. Batches that were submitted
@@ -178,7 +185,7 @@ package final class SourceTask: Sendable {
         host.meter.show(text.map { ($0, isFailure) }, of: table.schema.topic)
     }
 
-    /// A lag of zero records also calls ``noteCaughtUp()``.
+    /// Reports how far the task is behind. A lag of zero records also calls ``noteCaughtUp()``.
     package func report(_ lag: SourceLag) {
         host.meter.report(lag)
         if lag.records == 0 { noteCaughtUp() }
@@ -256,7 +263,8 @@ package final class SourceTask: Sendable {
         try await submit(batch, reaching: nil, synced: synced)
     }
 
-    /// The same together with ``reach(_:)``, so that an epoch with the batch's records also has their position.
+    /// Combines ``submit(_:synced:)`` with ``reach(_:)``, so that an epoch with the batch's records also has their
+    /// position.
     package func submit(_ batch: TaskBatch, reaching report: SourceProgress.Report?, synced: (@Sendable () -> Void)?)
         async throws(ConnectorError)
     {
@@ -418,7 +426,8 @@ package final class SourceTask: Sendable {
     {
         guard let time: Int64 = state.withLock({ $0.batching.isUseful ? $0.appendedAt : nil }) else { return }
         var end: Int64 = host.pace.nextEpoch(afterAppendAt: time)
-        // It is an estimate until the epoch of the last append has begun. Later epochs must not put it off for ever.
+        // The time is an estimate until the epoch of the last append has begun. It is corrected only once, so that
+        // later epochs cannot postpone it for ever.
         var isEstimate: Bool = host.pace.nextEpoch(afterAppendAt: 0) < end
         guard MonotonicClock.nanoseconds < end else { return }
         var bytes = before
@@ -432,7 +441,7 @@ package final class SourceTask: Sendable {
         state.withLock { [bytes] in $0.batching.noteWait(broughtMore: bytes > before) }
     }
 
-    /// Returns what its positions count as.
+    /// Appends the pending records and positions. Returns the bytes that the positions count towards the next summary.
     private func write(_ pending: Pending) async throws(ConnectorError) -> Int {
         var appends: [PartitionAppend] = Self.joined(pending.appends)
         var changed: [String: [UInt8]?] = pending.positions

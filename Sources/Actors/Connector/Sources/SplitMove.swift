@@ -4,10 +4,10 @@
 /// longer true, task 0 moves the splits, and the others wait for its new plan. Each step can be repeated until that is
 /// written. So after a crash, the next task 0 begins again.
 package enum SplitMove {
-    /// This is a stored format.
+    /// The tables and the number of tasks for which a source's positions were written. This is a stored format.
     package struct Plan: Codable, Sendable {
         package var group: SourceGroup
-        /// Of the catalog. It keeps a node that is behind from undoing a later plan.
+        /// The version of the catalog. It keeps a node that is behind from undoing a later plan.
         package var version: Int64
         var token: String
         /// The version for which a move away from this plan has begun. nil if none has.
@@ -23,15 +23,15 @@ package enum SplitMove {
     package enum Step: Equatable, Sendable {
         /// Writes the plan again with ``Plan/revokedAt``. Otherwise a fenced task could come back and follow it.
         case revoke
-        /// Shuts out the writers of these tasks, and reads all that they have appended.
+        /// Fences the writers of these tasks, and reads all that they have appended.
         case fence(Range<Int>)
-        /// Makes one position of those of the former tasks.
+        /// Joins the positions of the previous tasks into one.
         case join
-        /// Cleans up after a table, by its place in the former group.
+        /// Cleans up after the table with this index in the previous group.
         case drop(Int)
         /// Removes the positions if they are those of another connector.
         case claim
-        /// Lets a table begin again, by its place in the new group.
+        /// Resets the table with this index in the new group.
         case reset(Int)
         /// Fixes where the new tasks begin.
         case divide
@@ -39,17 +39,17 @@ package enum SplitMove {
     }
 
     package enum Decision: Equatable, Sendable {
-        /// For the plan of task 0.
+        /// The task must wait until task 0 has written the new plan.
         case wait
         /// A node that knows a later catalog has changed the plan.
         case giveUp
         case read(after: [Step])
     }
 
-    /// Ask before opening the task's writer, because that fences the task with this number. Ask again after it, when all
-    /// earlier records are read. Only the second answer's steps count.
+    /// Decides what a task must do. Call it before opening the task's writer, because that fences the running task with
+    /// this number. Call it again once all earlier records are read; only the second answer's steps count.
     ///
-    /// - Parameter version: of the catalog that `group` is from.
+    /// - Parameter version: the version of the catalog that `group` was taken from.
     package static func decide(task: Int, of group: SourceGroup, at version: Int64, stored plan: Plan?) -> Decision {
         if let plan, plan.revokedAt == nil, group.goesOn(from: plan.group, at: plan.version) {
             return .read(after: task == 0 && plan.group != group && plan.version < version ? [.writePlan] : [])

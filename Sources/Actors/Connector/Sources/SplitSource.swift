@@ -47,8 +47,8 @@ extension SplitSource {
 
 /// A table that a source feeds.
 package struct FedTable: Sendable {
-    /// Its options include those of its connection. Know a table by `schema.topic`, which stays through renames and
-    /// releases.
+    /// The table's schema. Its options include those of its connection. Identify a table by `schema.topic`, which stays
+    /// the same through renames and releases.
     package var schema: TableSchema
     package let context: SourceContext
     package let partitionCount: Int

@@ -1,6 +1,6 @@
 internal import FoundationEssentials
 
-/// Positions as JSON.
+/// Encodes and decodes the positions that sources store as JSON.
 package enum StoredJSON {
     package static func bytes(_ value: some Encodable) throws(ConnectorError) -> [UInt8] {
         do { return Array(try JSONEncoder().encode(value)) } catch {
@@ -8,7 +8,7 @@ package enum StoredJSON {
         }
     }
 
-    /// nil for no bytes.
+    /// Decodes a position. Returns nil if the bytes are missing or empty.
     package static func value<Value: Decodable>(_ bytes: [UInt8]?) throws(ConnectorError) -> Value? {
         guard let bytes, !bytes.isEmpty else { return nil }
         do { return try JSONDecoder().decode(Value.self, from: Data(bytes)) } catch {

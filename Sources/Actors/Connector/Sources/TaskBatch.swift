@@ -8,18 +8,18 @@ package struct TaskBatch: Sendable {
     struct Part: Sendable {
         let topic: String
         let records: RecordSet
-        /// nil if the keys decide, or else the task's number.
+        /// The partition to append to. If it is nil, the records' keys decide or, without a key, the task's number.
         let partition: Int?
         var origin: Origin?
         var isMark: Bool = false
-        /// It takes the place of `records`.
+        /// If this is set, it replaces `records`.
         var packed: PackedRecords?
     }
 
     private(set) var parts: [Part] = []
-    /// nil removes a position.
+    /// The positions to set, by name. A value of nil removes the position.
     private(set) var positions: [String: [UInt8]?] = [:]
-    /// Of the records and the positions.
+    /// The size of the records and the positions.
     package private(set) var bytes: Int = 0
 
     package init() {}
@@ -59,7 +59,7 @@ package struct TaskBatch: Sendable {
     }
 
     /// Says that an origin begins, is idle or has ended: `.begin`, `.idle` or `.end`. An origin that has begun holds
-    /// back the watermark until one of the other two comes. See also ``SourceTask/announce(_:in:)``.
+    /// back the watermark until one of the other two comes. See also ``SourceTask/announce(_:in:partitions:)``.
     package mutating func mark(
         _ mark: (Origin) -> RecordMarker, _ origin: Origin, in table: FedTable, partition: Int? = nil
     ) {
@@ -87,7 +87,7 @@ package struct TaskBatch: Sendable {
         bytes += records.bytes.count
     }
 
-    /// The same for records that may wait on disk.
+    /// Adds packed records, which may wait on disk, to a settled partition.
     package mutating func add(placed records: PackedRecords, to topic: String, partition: Int) {
         parts.append(Part(topic: topic, records: RecordSet(), partition: partition, packed: records))
         bytes += records.byteCount

@@ -1,6 +1,7 @@
-/// What the other side keeps for a source that is not read. It is lost at the first of its limits.
+/// Says how much an external system keeps for a source that is not reading. Records are lost at the first limit that is
+/// reached: of time, of records or of bytes.
 package struct UpstreamRetention: Sendable {
-    /// Such as `the Kafka topic "orders"`.
+    /// Names what keeps the records, such as `the Kafka topic "orders"`.
     package var subject: String
     /// A sentence: what is lost at a limit. Without limits, why nothing is, or why that is not known.
     package var outcome: String
@@ -9,7 +10,7 @@ package struct UpstreamRetention: Sendable {
     package var microseconds: Int64?
     package var records: Int64?
     package var bytes: Int64?
-    /// How fast it fills, if the source's own records do not tell.
+    /// How fast the retained data grows, if the source's own records do not show that.
     package var bytesPerSecond: Double?
 
     package init(_ subject: String, _ outcome: String, isEndless: Bool = false) {
@@ -17,7 +18,7 @@ package struct UpstreamRetention: Sendable {
     }
 }
 
-/// A connector that can say what waits for its sources.
+/// A connector that can say how long its external system keeps records for a source.
 package protocol RetentionReportingConnector: ConnectorKind {
     /// Asks the other side, like ``ConnectorKind/probe(_:)``.
     func upstreamRetention(_ probe: Probe) async throws(ConnectorError) -> UpstreamRetention
