@@ -4,17 +4,19 @@ internal import Log
 internal import Logging
 internal import Reading
 
-/// What this node does for sources that copy tables, beside their tasks (``AuxiliaryTaskSource``).
+/// Runs the side work of sources that copy tables (``AuxiliaryTaskSource``). This node either helps a task on another
+/// node, or watches how much log a server keeps for a task of its own that is not reading. ``SourceTasks`` says which
+/// jobs are wanted.
 @NodeActor final class AuxiliaryTasks {
     struct Job: Equatable, Sendable {
         let group: SourceGroup
-        /// This node's name, if it helps a task elsewhere. nil if it watches what its own task holds back.
+        /// This node's name if the job helps a task on another node, or nil if it watches this node's own task.
         let helper: String?
     }
 
     private let context: NodeContext
     private var running: [String: (job: Job, stop: AsyncSignal)] = [:]
-    /// By source: what the other side keeps for a task that does not read.
+    /// How many bytes each source's server keeps for a task that is not reading.
     private(set) var heldBytes: [String: Int64] = [:]
 
     nonisolated init(_ context: NodeContext) { self.context = context }

@@ -3,7 +3,8 @@ internal import Dataflow
 internal import Log
 internal import Logging
 
-/// Sources that end: generators with a count, and files that are read once.
+/// Waits for the sources that have an end: generators with a count, and files that are read once.
+/// ``NodeRuntime/waitUntilDrained()`` uses it to tell when a pipeline has processed all its input.
 @NodeActor struct BoundedSources {
     let context: NodeContext
     let control: ControlLog

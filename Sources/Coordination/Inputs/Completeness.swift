@@ -2,9 +2,10 @@ internal import Actors
 internal import Dataflow
 internal import Log
 
-/// Tells which tables are incomplete at an epoch. Every query asks, so the usual answer, none, costs no search.
+/// Tells which tables are incomplete at an epoch, because their sources are loading, copying or stopped. Every query
+/// asks, so the answer is cached, and the usual case of no incomplete table needs no search.
 struct Completeness {
-    /// By topic, what this node's own tasks say and the control log does not have.
+    /// The phases that this node's tasks have reported but that are not in the control log, by topic.
     var unwritten: [String: SourcePhase] = [:]
     /// The topics of paused sources. nil after a change of the catalog or of a phase.
     private var paused: Set<String>?
@@ -37,7 +38,7 @@ struct Completeness {
         }
     }
 
-    /// Call ``areAllComplete(at:newest:_:)`` first.
+    /// Returns a topic's phase at a frontier. Call ``areAllComplete(at:newest:_:)`` first, which fills the cache.
     func phase(of topic: ControlState.Topic, at frontier: Frontier) -> SourcePhase {
         paused?.contains(topic.plan.name) == true ? .stopped : topic.phase(at: frontier)
     }

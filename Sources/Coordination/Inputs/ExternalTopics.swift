@@ -3,21 +3,22 @@ internal import Dataflow
 internal import Log
 internal import Logging
 
-/// The virtual topics that other systems keep. While this node drives, each has a watcher from the time that a dataflow first
-/// reads it.
+/// Watches the topics that other systems keep, and that tables read in place. On the driver, each such topic gets a
+/// `TopicWatcher` when a dataflow first reads it, and ``Sources`` asks here for the topic's ends.
 ///
-/// The last record of the topic `_dataprism.files.<topic>.<version>` is the memo of a watcher that keeps one.
+/// A topic that cannot be opened or read stops alone, and the other views go on. A watcher can save a memo for the next
+/// generation, which is the last record of the topic `_dataprism.files.<topic>.<version>`.
 @NodeActor final class ExternalTopics {
     private let context: NodeContext
     private let control: ControlLog
     private let generation: CurrentGeneration
-    /// By frontier name.
+    /// The open topics, by their names in frontiers.
     private var watched: [String: Watched] = [:]
-    /// How each topic was opened, also in vain. By frontier name.
+    /// The options with which each topic was opened, even if that failed, by its name in frontiers.
     private var origins: [String: TopicPlan.Origin] = [:]
     /// Whether an epoch was committed since memos were last recorded.
     private var isMemoDue = false
-    /// Those that this generation has written.
+    /// The memo topics that this generation has written to.
     private var memoTopics: Set<String> = []
     /// Notified when there are other topics to follow.
     private nonisolated let signal = AsyncSignal()
@@ -27,7 +28,7 @@ internal import Logging
     private struct Watched {
         let watcher: any TopicWatcher
         let memos: TopicPartition
-        /// nil before the first.
+        /// The result of the last poll, or nil before the first.
         var look: TopicPoll?
     }
 
@@ -39,7 +40,7 @@ internal import Logging
 
     private var epochs: EpochProgress { generation.progress }
 
-    /// A generation begins, and has nothing open.
+    /// Forgets all topics, because a new generation begins with none open.
     func reset() {
         watched = [:]
         origins = [:]
@@ -52,10 +53,10 @@ internal import Logging
         origins.contains { name, origin in control.state.topic(inFrontiers: name)?.plan.origin ?? origin != origin }
     }
 
-    /// nil if the topic is not open.
+    /// Returns the result of the topic's last poll, or nil if the topic is not open.
     func lastLook(at topic: ControlState.Topic) -> TopicPoll? { watched[topic.frontierName]?.look }
 
-    /// The longest time to wait if there is no other input. nil if no topic needs a look.
+    /// The time until a topic must next be polled, or nil if no topic needs that.
     var wait: Duration? {
         watched.lazy.filter { self.epochs.stoppedSources[$0.key] == nil }.compactMap(\.value.look?.nextLook).min()
     }
@@ -73,7 +74,7 @@ internal import Logging
             do throws(CoordinationError) {
                 try await open(topic, outside.watcher(name: source.name, created: topic.createdTime), group)
             } catch {
-                // A node cannot open it, or its memo cannot be read or made.
+                // Only this topic stops if a node cannot open it, or if its memo cannot be read or written.
                 guard [.sourceFailed, .log, .refused].contains(error.code), !Task.isCancelled else { throw error }
                 stop(topic, TopicStop(error.message, isLost: true))
             }
@@ -121,7 +122,7 @@ internal import Logging
     /// Lets the watchers of all open topics follow them, until the task is cancelled.
     func run() async {
         await withDiscardingTaskGroup { group in
-            // Names are never used again.
+            // A name in frontiers is never reused, so names need not be removed from this set.
             var followed: Set<String> = []
             while !Task.isCancelled {
                 for (name, topic) in watched where followed.insert(name).inserted {
@@ -211,6 +212,6 @@ internal import Logging
 }
 
 extension EpochProgress {
-    /// What epochs have covered, also those of earlier generations.
+    /// The input that epochs have covered, including the epochs of earlier generations.
     var covered: Frontier { inherited.map { begun.frontier.merging($0.frontier) } ?? begun.frontier }
 }

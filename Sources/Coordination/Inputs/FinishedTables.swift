@@ -3,12 +3,14 @@ internal import Dataflow
 internal import Log
 internal import Reading
 
-/// Chooses the floors by which a table whose files were read to their end follows the tables that views combine it with.
+/// Chooses floors (see ``Floor``) for a table whose files were read to their end, so that its watermark follows the
+/// tables that views combine it with. ``Floors`` appends them.
 ///
-/// Such a table has no input that could hold a watermark back. It does not jump to the end of time, because it may get
-/// other files, and because views that keep only their newest windows would lose them all.
+/// Such a table gets no more input, and its watermark would otherwise hold the other tables back. The watermark does
+/// not jump to the end of time, because the table may get more files, and because views that keep only their newest
+/// windows would lose them all.
 struct FinishedTables {
-    /// What operators combine a table with.
+    /// The tables that operators combine a finished table with.
     struct Partners {
         var tables: Set<RelationID> = []
         /// Whether rows of these tables wait for this table's watermark, as with `FOR SYSTEM_TIME AS OF`. They need no event time.
@@ -16,7 +18,7 @@ struct FinishedTables {
     }
 
     private struct Known {
-        /// How many records the partners had at the last look.
+        /// How many records the partners had at the last check.
         var partnerRecords: Int64?
         /// The table follows the clock up to this time, when it will have passed the rows that wait.
         var followsClockUntil: Int64 = .min

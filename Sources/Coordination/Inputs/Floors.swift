@@ -4,10 +4,12 @@ internal import Log
 internal import Logging
 internal import Reading
 
-/// A mark that lets the watermark go on without idle origins, and without partitions whose origins have ended or are empty.
+/// The choice of a floor: a marker record that lets a table's watermark advance past idle origins, and past partitions
+/// whose origins have ended or are empty.
 ///
-/// Each partition is judged by itself, so it learns of the others only by such a mark. Any floor keeps the law: it
-/// makes records late before it lets state go. So the choice here only decides which records will be late.
+/// Each partition decides by itself which records are late, so it learns of the other partitions only through such a
+/// marker. Any floor is safe, because it makes records late before it lets operators drop state. So the choice here
+/// only decides which records will be late.
 struct Floor: Hashable {
     var time: Int64
     var partitions: [Int]
@@ -35,8 +37,8 @@ struct Floor: Hashable {
     }
 }
 
-/// Measures for how long records of a table have been coming. A pause counts as a quarter of the timeout at most,
-/// because the node or the senders' way to it may have been down.
+/// Measures for how long a table's records have kept arriving, to decide when a silent origin counts as idle. A pause
+/// of all records counts as a quarter of the timeout at most, because the node or the network may have been down.
 private struct IdleClock {
     private var last: Int64?
     private var passed: Int64 = 0
@@ -56,11 +58,11 @@ private struct IdleClock {
 ///
 /// A sender does not choose these partitions, and a few requests or keys leave some of them empty.
 private struct QuietPartitions {
-    /// Each partition's watermark at the last look, and for how many looks its own records have not moved it.
+    /// Each partition's watermark at the last check, and for how many checks its own records have not moved it.
     private var seen: [(watermark: Int64, looks: Int64)] = []
 
-    /// - Parameter timeout: after so many looks, a partition is quiet.
-    /// - Returns: the time that all others have reached, and the partitions that are behind it.
+    /// - Parameter timeout: the number of checks after which a partition counts as quiet.
+    /// - Returns: the time that all active partitions have reached, and the partitions that are behind that time.
     mutating func look(at watermarks: [Int64], timeout: Int64) -> (time: Int64, partitions: [Int]) {
         if seen.count != watermarks.count { seen = watermarks.map { _ in (.min, 0) } }
         seen = zip(seen, watermarks).map { $1 > $0.watermark ? ($1, 0) : ($0.watermark, $0.looks + 1) }
@@ -70,14 +72,23 @@ private struct QuietPartitions {
     }
 }
 
-/// Appends the floors that are due, on the node that drives the epochs.
+/// A job on the driver that keeps watermarks moving, so that windows close even if some partitions or senders are
+/// silent.
+///
+/// Once a second, it reads the workers' reports and appends the marker records that are due. ``Floor`` passes idle
+/// origins, ``QuietPartitions`` passes empty partitions, and ``FinishedTables`` and ``LastWindows`` move tables whose
+/// files have ended.
+///
+/// The job never changes a watermark directly. The markers are records in the log, so a replay finds the same late
+/// records and closes the same windows.
 @NodeActor final class Floors: Job {
     private let context: NodeContext
     private let control: ControlLog
     private let generation: CurrentGeneration
     private let appends: Appends
     private let gates: PushGates
-    /// For each table, also its last floor. That stays due until the workers have read it.
+    /// For each table, its idle clock and the last floor that was appended. That floor would seem due again until the
+    /// workers have read it.
     private var known: [RelationID: (clock: IdleClock, appended: Floor?)] = [:]
     private var quiet: [RelationID: QuietPartitions] = [:]
     private var finished = FinishedTables()
@@ -100,7 +111,7 @@ private struct QuietPartitions {
         known = known.filter { control.state.catalog[$0.key] != nil }
         quiet = quiet.filter { watched.contains($0.key) }
         for topic in topics {
-            // That can make records late. So it is only done where a view waits for it.
+            // Levelling can make records late, so it is done only where a view waits for the watermark.
             for table in topic.tables where watched.contains(table.schema.id) { await level(table.schema, topic) }
             // Tables with the same column share their floors, so the one that is furthest behind chooses.
             let tables: [TableSchema] = topic.tables.map(\.schema).filter {
@@ -157,7 +168,7 @@ private struct QuietPartitions {
         else {
             return quiet[table.id] = nil
         }
-        // There is a look each second.
+        // The job checks once a second, so the timeout in seconds is the number of checks.
         let timeout: Int64 = table.options["idle_timeout"] == nil ? 1 : max(1, table.idleTimeout / 1_000_000)
         let (time, behind): (Int64, [Int]) = quiet[table.id, default: QuietPartitions()].look(
             at: read.map { $0.watermark ?? .min }, timeout: timeout)
@@ -198,7 +209,7 @@ private struct QuietPartitions {
         return await append(mark, to: Array(0..<topic.partitionCount), of: topic)
     }
 
-    /// Returns whether it was appended.
+    /// Appends a marker, and returns whether that worked.
     private func append(_ mark: RecordMarker, to partitions: [Int], of topic: ControlState.Topic) async -> Bool {
         // A mark can make the rows late that a COMMIT has just judged, so it waits as a push does.
         await gates.enter(topic.plan.name)
@@ -208,7 +219,7 @@ private struct QuietPartitions {
             end = try await appends.append(mark, to: partitions.map { TopicPartition(topic.plan.name, $0) })
             return true
         } catch {
-            // The watermark only waits. Whatever is wrong with the log shows elsewhere.
+            // A missing marker only delays the watermark. Trouble with the log is reported elsewhere.
             context.logger.debug(
                 "a floor was not appended", metadata: ["topic": "\(topic.plan.name)", "error": "\(error)"])
             return false

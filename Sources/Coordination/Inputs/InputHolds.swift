@@ -1,40 +1,45 @@
 internal import Actors
 internal import Log
 
-/// The topics that the driver reads no further, because their tables are about to judge records in another way.
+/// The topics that the driver has stopped reading, because their tables are about to validate records differently. A
+/// hold gives the change an exact offset at which the old rules end.
 ///
-/// Writers go on, and their records wait in the log. Only a look for input fixes the limit of a hold, so no epoch can have
-/// gone beyond that limit.
+/// A holder calls ``begin(_:topics:)``, and renews the hold until a change of the catalog takes it over with
+/// ``bind(_:to:)``. A hold that is neither renewed nor bound expires. Writers go on meanwhile, and their records wait
+/// in the log.
+///
+/// The limit of a hold is fixed only by the driver's poll for input, so no epoch can have gone beyond that limit.
 struct InputHolds {
     /// A change of the catalog that the driver is deciding.
     struct Change: Equatable, Sendable {
         /// Tells two changes apart that follow the same version.
         private let number: UInt64 = .random(in: .min ... .max)
-        /// The catalog version that it follows, if it lets other versions serve. nil for other changes.
+        /// The catalog version that the change follows, if the change switches versions of relations. Otherwise nil.
         let switchesAfter: Int64?
 
         init(_ request: ChangeRequest) { switchesAfter = request.operations.switchVersions ? request.after : nil }
     }
 
     private struct Hold {
-        /// By their names in frontiers.
+        /// The held topics, by their names in frontiers.
         let topics: Set<String>
-        /// nil until the next look.
+        /// The offsets at which reading stops. This is nil until the driver's next poll for input.
         var limit: Frontier?
         var expires: ContinuousClock.Instant
-        /// The change that is being made under it. Until that ends, the hold lasts even if its holder goes.
+        /// The change that is being made under the hold. Until that change ends, the hold lasts even if its holder
+        /// goes.
         var change: Change?
         let fixed = AsyncSignal()
     }
 
-    /// How long a hold lasts without a word from its holder.
+    /// How long a hold lasts unless its holder renews it.
     static let lease: Duration = .seconds(10)
 
     private var holds: [UInt64: Hold] = [:]
 
     var isEmpty: Bool { holds.isEmpty }
 
-    /// The holders whose limits the next look fixes.
+    /// The holders whose limits the next poll for input fixes.
     var unfixed: [UInt64] { holds.filter { $0.value.limit == nil }.map(\.key) }
 
     func has(_ holder: UInt64) -> Bool { holds[holder] != nil }
@@ -46,7 +51,7 @@ struct InputHolds {
 
     func limit(of holder: UInt64) -> Frontier? { holds[holder]?.limit }
 
-    /// The returned signal is notified when the limit is fixed.
+    /// Begins a hold. The returned signal is notified when the hold's limit is fixed.
     mutating func begin(_ holder: UInt64, topics: Set<String>) -> AsyncSignal {
         let hold = Hold(topics: topics, expires: .now + Self.lease)
         holds[holder] = hold
@@ -68,14 +73,16 @@ struct InputHolds {
 
     mutating func endAll(of change: Change) { holds = holds.filter { $0.value.change != change } }
 
-    /// Call it while no names are on their way to other versions. The input need not wait for the sinks of a switch.
+    /// Ends the holds of the version switches before `version`, so that input need not wait for their sinks. Call this
+    /// only while no switch is under way.
     mutating func endSwitches(before version: Int64) {
         holds = holds.filter { $0.value.change?.switchesAfter ?? version >= version }
     }
 
-    /// Cuts the ends that a look has found back to the limits, and fixes the limits of `new` holds.
+    /// Cuts the ends that a poll has found back to the holds' limits, and fixes the limits of the `new` holds.
     ///
-    /// - Parameter covered: the frontier of the last epoch. `ends` may leave out the partitions that have no more than that.
+    /// - Parameter covered: the frontier of the last epoch. `ends` may leave out the partitions that have no more than
+    ///   that.
     mutating func apply(to ends: inout [TopicPartition: Int64], covered: Frontier, fixing new: [UInt64]) {
         let now: ContinuousClock.Instant = .now
         holds = holds.filter { $0.value.change != nil || $0.value.expires > now }

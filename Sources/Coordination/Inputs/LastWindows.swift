@@ -26,7 +26,7 @@ struct LastWindows {
         }
     }
 
-    /// Those of the gates whose tables have finished, and that may still hold rows.
+    /// Returns the gates whose tables have finished, and that may still hold rows.
     mutating func open(among gates: [Gate], _ reports: SourceReports, _ state: ControlState) -> [Gate] {
         emptyAt = emptyAt.filter { id, _ in gates.contains { $0.id == id } }
         return gates.filter { gate in
@@ -54,7 +54,8 @@ struct LastWindows {
         return floors
     }
 
-    /// It grows with each record and each floor. A floor for one gate may give rows to another one behind it.
+    /// A number that grows with each record and each floor of the gate's tables. Floors count because a floor for one
+    /// gate may pass rows to a later gate.
     private static func position(of gate: Gate, _ reports: SourceReports, _ state: ControlState) -> Int64 {
         gate.tables.flatMap { FinishedTables.partitionReports(of: $0, reports, state) }.reduce(0) {
             $0 + ($1?.position ?? 0)

@@ -3,7 +3,7 @@ package import Dataflow
 internal import Log
 internal import Logging
 
-/// Tables that are copied from other systems.
+/// The services for tables that are copied from other systems.
 extension NodeRuntime {
     /// Whether an earlier source has left a position for this table's topic.
     package func hasPosition(of table: TableSchema) async throws(CoordinationError) -> Bool {
@@ -14,7 +14,7 @@ extension NodeRuntime {
         }
     }
 
-    /// What the log has of these tables. It leaves out those that are not copied.
+    /// Returns how far each of these tables has been copied into the log. Tables that are not copied are left out.
     package func copyStates(of tables: [RelationID]) async -> [RelationID: CopyState] {
         var found: [RelationID: CopyState] = [:]
         let own: [String: [TableSchema]] = Dictionary(
@@ -22,7 +22,7 @@ extension NodeRuntime {
             by: \.topic)
         for group in own.isEmpty ? [] : control.state.sourceGroups
         where group.members.contains(where: { own[$0.schema.topic] != nil }) {
-            // A member has the columns of all versions.
+            // The schema of a group's member has the columns of all versions of its table.
             let fed: [TableSchema] = group.members.map(\.schema).filter { own[$0.topic] != nil }
             let states: [CopyState]? = await sourceTasks.copyStates(of: fed, in: group)
             for (index, member) in fed.enumerated() {
@@ -40,7 +40,8 @@ extension NodeRuntime {
         do { return try await sourceTasks.positions(of: group) } catch { return nil }
     }
 
-    /// What the sources tell of their other sides, by topic. Those whose positions cannot be read are left out.
+    /// Returns the schema changes that sources have seen in their systems, by topic. Sources whose positions cannot be
+    /// read are left out.
     package func schemaChanges() async -> [String: [SchemaChange]] {
         var found: [String: [SchemaChange]] = [:]
         for group in control.state.sourceGroups where group.members.allSatisfy({ connectors.tellsChanges($0.schema) }) {
@@ -60,7 +61,7 @@ extension NodeRuntime {
     /// Why a source stays stopped in a restored or copied log. nil if it does not.
     package func hold(of source: SourceGroup) -> String? { sourceTasks.hold(of: source) }
 
-    /// Says among the status's warnings why new tables have no sources.
+    /// Sets the status warnings that say why new tables have no sources.
     package func show(newTables problems: [String]) { sourceTasks.newTableProblems = problems }
 
     /// The sinks that alter their tables when their columns change.

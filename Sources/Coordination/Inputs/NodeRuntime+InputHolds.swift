@@ -32,12 +32,13 @@ extension NodeRuntime {
             do throws(Failure) { return .success(try await body()) } catch { return .failure(error) }
         }
         renewal?.cancel()
-        // A task of its own, because this one may have been cancelled. If the driver does not answer, the lease ends the hold.
+        // The request runs in a task of its own, because the current task may have been cancelled. If the driver does
+        // not answer, the hold expires.
         if let held { _ = await Task { try await ask(.end, of: held.holder) }.result }
         return result
     }
 
-    /// nil if no epochs run, or if a member is too old to hold its input.
+    /// Asks the driver for a hold. Returns nil if no epochs run, or if a member's build is too old to hold input.
     private func beginHold(of topics: [String]) async throws(CoordinationError) -> HeldInput? {
         guard !topics.isEmpty, membership.pause == nil, control.state.member(below: WireVersions.safeDefaults) == nil
         else {
@@ -51,7 +52,7 @@ extension NodeRuntime {
             holder: holder, topics: topics, limit: (served.serving?.frontier ?? Frontier()).part(of: names))
     }
 
-    /// Goes on until its task is cancelled. A renewal that fails is followed by the next one.
+    /// Renews a hold until the task is cancelled. A failed renewal is made up for by the next.
     private func renew(_ holder: UInt64) async {
         while true {
             await AsyncSignal().wait(atMost: InputHolds.lease / 5)

@@ -5,10 +5,12 @@ internal import Log
 internal import Logging
 internal import Reading
 
-/// Writes the phases of this node's source tasks to the control log, whenever they differ from what the log says.
+/// Writes the phases of this node's source tasks (such as loading, live or stopped) to the control log, so that every
+/// node can tell queries which tables are incomplete.
 ///
-/// It keeps nothing but what it could not write. So after a crash, or after a deposed node's late record, the node that now
-/// runs a task sets the log right. See docs/decisions/0132-phases-of-sources.md.
+/// ``run()`` writes a phase whenever it differs from what the log says, and remembers only what it could not write. So
+/// after a crash, or after a late record of a replaced node, the node that now runs a task corrects the log. See
+/// docs/decisions/0132-phases-of-sources.md.
 @NodeActor struct PhaseWriter {
     let context: NodeContext
     let control: ControlLog
@@ -16,9 +18,10 @@ internal import Reading
     let appends: Appends
     let tasks: SourceTasks
 
-    /// A node that has not read the control log for so long has lost its lease, and answers nobody.
+    /// The longest wait until other nodes have read a phase. A node that has not read the control log for this long has
+    /// lost its lease, and answers no queries.
     private static let spreadTimeMax: Duration = .seconds(5)
-    /// With so many tables, a record stays far below the size that Kafka takes.
+    /// The most tables in one record, which keeps the record far below Kafka's size limit.
     private static let stepsMax: Int = 200
 
     /// Runs until the task is cancelled.
@@ -30,7 +33,8 @@ internal import Reading
                 if task.phases.isFailing { pause = min(pause, .seconds(1)) }
                 do throws(CoordinationError) {
                     if control.state.takesPhases { try await write(task) }
-                    // While nodes of the last release are members, only this node knows.
+                    // While nodes of the last release are members, phases are not written, and only this node knows
+                    // them.
                     unwritten.merge(unwrittenPhases(of: task)) { first, _ in first }
                     tasks.completeness.unwritten.merge(unwritten) { $1 }
                     task.connector?.confirmPhases(task.phases.declaration)
@@ -68,7 +72,7 @@ internal import Reading
                 author: membership.own?.incarnation)
             offset = try await control.decide(.phases(record))
         }
-        // The task waits to append the later changes of its other tables.
+        // The task waits for this before it appends the later changes of its other tables.
         if let offset, task.phases.declaration > 0, steps.contains(where: { !$0.phase.isComplete }) {
             await waitUntilMembersHave(offset)
         }

@@ -1,10 +1,11 @@
 internal import Actors
 internal import Dataflow
 
-/// The sources of one catalog that know positions of their other sides.
+/// An index of the sources that know positions in their systems, for one version of the catalog. ``SourcePositions``
+/// uses it to find which sources a reader must wait for, and which source a client's position refers to.
 struct PositionedSources: Sendable {
     struct Source: Sendable {
-        /// The id of its group, or the topic of an external table.
+        /// The id of the source's group, or the topic of an external table.
         var id: String
         var positioning: Positioning
         /// The name of its connection, if it has one.
@@ -24,7 +25,7 @@ struct PositionedSources: Sendable {
         var topics: [String] { Set(tables.map(\.topic)).sorted() }
     }
 
-    /// By the topics of their tables.
+    /// The sources, by the topics of their tables.
     private var sources: [String: Source] = [:]
     private var tableNames: [RelationID: String] = [:]
     private var groups: [String: SourceGroup] = [:]

@@ -3,7 +3,7 @@ internal import Cluster
 package import Dataflow
 package import Log
 
-/// A reader's question on its way to one task of a source.
+/// A question about positions, which a reader's node sends to one task of a source.
 package struct SourceRequest: Hashable, Sendable, Codable {
     /// The id of the source's group.
     var source: String
@@ -25,7 +25,11 @@ package struct SourceRequest: Hashable, Sendable, Codable {
     }
 }
 
-/// Translates between the positions of other systems and frontiers of the log, by asking the tasks of sources.
+/// Translates between positions in other systems, such as a PostgreSQL LSN, and frontiers of the log.
+///
+/// A client that has written to another system can wait until its write is in the views, with
+/// ``epoch(covering:under:until:)``. In the other direction, ``positions(coveredBy:under:)`` says how far an answer
+/// covers each system. Only a source's tasks know the mapping, so this type asks them on whichever nodes they run.
 @NodeActor final class SourcePositions {
     private let context: NodeContext
     private let control: ControlLog
@@ -33,9 +37,10 @@ package struct SourceRequest: Hashable, Sendable, Codable {
     private let served: Served
     private let tasks: SourceTasks
     private var index = ByCatalog<PositionedSources>()
-    /// For external tables, by their topics' names in frontiers. They have no task, so each node asks for itself.
+    /// The pending questions about external tables, by their topics' names in frontiers. Such a table has no task, so
+    /// each node asks the other system itself.
     private var questions: [String: SourceQuestions] = [:]
-    /// The last question about an epoch's position, by topics.
+    /// Caches the last answer about an epoch's position, for each set of topics.
     private var marks:
         [[String]: (frontier: Frontier, time: ContinuousClock.Instant, mark: Task<SourceOffsets?, Never>)] =
             [:]
@@ -112,7 +117,7 @@ package struct SourceRequest: Hashable, Sendable, Codable {
             }
             if case .frontier(let frontier) = answer { return .success(frontier) }
             guard case .obstacle(let obstacle) = answer else { return .failure(.noEpoch) }
-            // A try that the deadline has cut short says less than the one before it.
+            // An attempt that the deadline has cut short explains less than the attempt before it.
             if .now < deadline || last == nil || obstacle.kind != .unanswered { last = obstacle }
             if !obstacle.isFinal { await AsyncSignal().wait(atMost: min(Self.retryInterval, deadline - .now)) }
             if obstacle.isFinal || .now >= deadline || Task.isCancelled {
@@ -123,7 +128,8 @@ package struct SourceRequest: Hashable, Sendable, Codable {
         }
     }
 
-    /// The offsets of an external table are those of its keeper, less the table's start.
+    /// Finds the frontier for an external table. Its offsets are those of the other system, less the table's start
+    /// offsets.
     private func frontier(
         covering goal: SourceGoal, in topic: ControlState.Topic, until deadline: ContinuousClock.Instant
     ) async -> SourceAnswer {
@@ -223,7 +229,7 @@ package struct SourceRequest: Hashable, Sendable, Codable {
                     return .obstacle(SourceObstacle(.unanswered, detail: error.message))
                 }
             }
-            // A frozen node never answers, but loses its tasks.
+            // A frozen node never answers, but it loses its tasks. So the call is given up when the task moves.
             calls.addTask {
                 repeat {
                     await AsyncSignal().wait(atMost: Self.retryInterval)

@@ -4,7 +4,15 @@ internal import Dataflow
 internal import Log
 internal import Logging
 
-/// The tasks of sources that this node runs.
+/// Runs this node's source tasks: the connectors that read other systems and append their records to the log.
+///
+/// The control log says which sources exist and which node runs each task. ``update()`` compares that with the running
+/// tasks after each change, and ``run()`` starts the new connectors. A task does not run while its source is paused or
+/// held, or while the owner of its tables lacks a right. A new task of a source starts only after the source's stopped
+/// tasks on this node have ended.
+///
+/// Queries also ask this type which tables are incomplete, because their sources are loading or have stopped.
+/// ``Sources`` is the other half: it reads the log's topics for the epochs.
 @NodeActor final class SourceTasks {
     let context: NodeContext
     private let control: ControlLog
@@ -12,16 +20,16 @@ internal import Logging
     private let generation: CurrentGeneration
     private let served: Served
     private var tasks: [Key: Placed] = [:]
-    /// The tasks that have begun and not ended, by source. New ones wait for those that were told to stop.
+    /// The tasks that have begun and not ended, by source. New tasks wait for those that were told to stop.
     private var active: [String: [Connector]] = [:]
-    /// Sources whose tables were all dropped, and that have still to clean up. The driver runs them.
+    /// The sources whose tables were all dropped, and that must still clean up on their servers. The driver runs them.
     private var left: Set<String> = []
-    /// The topics with the positions of all sources that were there since the last look for such ones.
+    /// The position topics of all sources that have existed since the last search for dropped sources.
     private var recent: Set<String> = []
     /// Tables whose connectors on this node have nothing more to read, with the reason.
     private(set) var idle: [RelationID: String] = [:]
     var holds: Holds
-    /// The positions that this node has looked at, by source.
+    /// The position logs that this node has opened, by source.
     private var watched: [String: PositionLog] = [:]
     private let auxiliaryTasks: AuxiliaryTasks
     /// The sources that copy tables, and whose tasks run on other nodes.
@@ -33,7 +41,8 @@ internal import Logging
     nonisolated let phasesChanged = AsyncSignal()
     var completeness = Completeness()
 
-    /// From here on, the status warns. PostgreSQL keeps about so much anyway.
+    /// The status warns once a server keeps this many bytes of its log for a source. PostgreSQL keeps about this much
+    /// anyway.
     private static let heldBytesMax: Int64 = 80 << 20
 
     private struct Key: Hashable {
@@ -44,12 +53,13 @@ internal import Logging
     /// A task that the control log has given to this node.
     private struct Placed {
         var group: SourceGroup
-        /// nil while it is paused or held.
+        /// The task's connector, or nil while the task is paused or held.
         var connector: Connector?
         var start: SourceStart?
-        /// Why it must not run.
+        /// Why the task must not run, if it is held.
         var hold: String?
-        /// Whether the hold is a right that its owner lacks, so that it goes on by itself when the right returns.
+        /// Whether the task is held because its owner lacks a right. It then resumes by itself when the right is
+        /// granted.
         var lacksRight: Bool = false
         var hasBegun: Bool = false
         var failure: String?
@@ -88,10 +98,11 @@ internal import Logging
 
     var state: ControlState { control.state }
 
-    /// Whether the catalog has changed since the last update. While the log is folded, it does so many times.
+    /// Whether the catalog has changed since the last update. The update is deferred, because the catalog changes many
+    /// times while the control log is read.
     private var isOutdated: Bool = false
 
-    /// The rights as the fold has them. nil until they are needed after a change.
+    /// A cache of the rights in the control state. It is cleared at each control record.
     private var knownPolicy: Policy?
 
     /// Why the present rights of its tables' owners do not let a source read. nil if they do.
@@ -107,7 +118,7 @@ internal import Logging
         signal.notify()
     }
 
-    /// Why an operator must let a source begin. nil if nobody need.
+    /// Why a source must wait until an administrator releases it, or nil if it need not.
     func hold(of group: SourceGroup) -> String? {
         if holds.isDrill,
             group.members.contains(where: {
@@ -150,7 +161,7 @@ internal import Logging
             let ids: Set<String> = Set(state.sourceGroups.map(\.id))
             watched = watched.filter { ids.contains($0.key) }
         }
-        // What a source has made on its other side belongs to the drill's original.
+        // A test restore never cleans up, because what a source has created on its server belongs to the original log.
         if !generation.leads || holds.isDrill { left = [] }
         for id in left where holds.captures[id] == nil {
             wanted[Key(source: id, index: 0)] = Placed(group: SourceGroup(id: id, members: [], taskCount: 1))
@@ -212,7 +223,7 @@ internal import Logging
     struct LocalPhases {
         let group: SourceGroup
         let index: Int
-        /// nil while the task is paused or held.
+        /// The task's connector, or nil while the task is paused or held.
         let connector: Connector?
         let phases: TaskPhases
     }
@@ -257,7 +268,8 @@ internal import Logging
         }
     }
 
-    /// Whether no table under a relation is stale at an epoch whose frontier is not at hand. In doubt, it says no.
+    /// Whether no table under a relation is stale at an epoch whose frontier is not known. In doubt, this returns
+    /// false.
     func isCurrent(_ name: RelationID, at epoch: Epoch) -> Bool {
         staleTables(under: name).isEmpty
             && (epoch >= completeness.completeSince
@@ -295,7 +307,7 @@ internal import Logging
         tasks.values.filter { $0.group.members.contains { $0.schema.topic == topic } }.compactMap(\.connector)
     }
 
-    /// One task of a source that has `count` of them, if this node runs it.
+    /// Returns the connector of one of a source's `count` tasks, or the reason why this node does not run it.
     func connector(ofSource source: String, task index: Int, among count: Int) -> Result<Connector, SourceObstacle> {
         if isOutdated { update() }
         guard let task = tasks[Key(source: source, index: index)], task.group.taskCount == count else {
@@ -366,7 +378,8 @@ internal import Logging
         return try await watched[group.id]?.newest() ?? [:]
     }
 
-    /// What they say about the copies of its tables. nil if the log cannot be read.
+    /// Returns how far the source has copied each of these tables, according to its positions, or nil if the log cannot
+    /// be read.
     func copyStates(of tables: [TableSchema], in group: SourceGroup) async -> [CopyState]? {
         do {
             let positions: [String: [UInt8]] = try await positions(of: group)
@@ -380,8 +393,8 @@ internal import Logging
         }
     }
 
-    /// Why the clean-up after dropped sources does not end, why new tables have none, which wait for a user, and which fill a
-    /// server's disk.
+    /// Returns the status warnings about sources: failed clean-ups, new tables without a source, changes that wait for
+    /// a user, and sources that fill their server's disk.
     func warnings() async -> [String] {
         var found: [String] = newTableProblems + state.catalog.releases.pending.compactMap(\.note)
         for (source, bytes) in auxiliaryTasks.heldBytes where bytes >= Self.heldBytesMax {
@@ -434,7 +447,8 @@ internal import Logging
         signal.notify()
     }
 
-    /// The version of the last look, and the topics that were looked at since their source last had tables.
+    /// The catalog version of the last search, and the position topics that were examined since their source last had
+    /// tables.
     typealias Search = (version: Int64?, seen: Set<String>)
 
     /// On the driver, looks for the positions of sources that have no tables any more.
@@ -444,7 +458,7 @@ internal import Logging
         guard generation.progress.isCaughtUp, search.version != state.catalogVersion else { return next }
         let present: Int64 = state.catalogVersion
         let needed: Set<String> = Set(state.sourceGroups.map { PositionLog.topic(of: $0.id, in: context.log) })
-        // A source may come and go between two looks.
+        // A source may have been created and dropped between two searches.
         search.seen.subtract(needed.union(recent))
         recent = needed
         let all: [String] = try await context.log.topics().map(\.name)

@@ -3,7 +3,14 @@ internal import Cluster
 internal import Dataflow
 internal import Log
 
-/// The topics that epochs read, of all kinds. The node that drives the epochs opens them and finds their ends.
+/// Finds the input for the next epoch, on the node that drives the epochs.
+///
+/// The ``EpochDriver`` asks through ``look(after:demand:)`` how far each topic can be read. Topics are of three kinds:
+/// stored in the log, computed by a generator, or kept by another system (``ExternalTopics``). If an epoch takes only a
+/// part of the input, ``aligned(_:limited:)`` moves its frontier so that it splits no atomic append.
+///
+/// The state here belongs to one generation, and ``reset()`` clears it. The connectors that write to the log are run by
+/// ``SourceTasks``.
 @NodeActor final class Sources {
     private let context: NodeContext
     private let control: ControlLog
@@ -11,23 +18,24 @@ internal import Log
     private let ticks: Ticks
     let outside: ExternalTopics
     private var followed = Followed()
-    /// Where the log was at the last look.
+    /// The log's cursor at the last poll. The next poll asks only for the appends since then.
     private var mark = AppendCursor()
     /// The ends of stored partitions, as far as no committed epoch is known to cover them.
     private var ahead: [TopicPartition: Int64] = [:]
 
     /// The topics that epochs read.
     private struct Followed {
-        /// What they were worked out from.
+        /// The catalog version from which this value was computed.
         var catalogVersion: Int64?
         var names: Set<String> = []
         var hasClock: Bool = false
         var stored: [String: Stored] = [:]
         var virtual: [ControlState.Topic] = []
-        /// The stored ones whose ends are not known yet.
+        /// The stored topics whose ends are not known yet.
         var new: Set<String> = []
 
-        /// A topic's ends are asked for again when this changes. Deleted records are not among the log's updates.
+        /// What identifies a stored topic's contents. When this changes, the topic's ends are fetched again, because
+        /// the log's updates do not report deleted records.
         struct Stored: Equatable {
             var partitionCount: Int = 1
             var createdVersion: Int64 = 0
@@ -69,7 +77,7 @@ internal import Log
     private var state: ControlState { control.state }
     private var epochs: EpochProgress { generation.progress }
 
-    /// A generation begins, and has nothing open.
+    /// Forgets all topics, because a new generation begins with none open.
     func reset() {
         outside.reset()
         followed = Followed()
@@ -99,7 +107,7 @@ internal import Log
         case .rest(let time): await demand.wait(atMost: .microseconds(max(1, time - context.now)))
         case .updates:
             offered = offerEpoch()
-            // A hold whose holder has gone must be found to have ended.
+            // While input is held, the wait is limited, so that a hold whose holder has gone is seen to expire.
             if let wait = outside.wait ?? (generation.inputHolds.isEmpty ? nil : .seconds(1)) {
                 await generation.signal.wait(atMost: wait)
             } else {
@@ -170,7 +178,7 @@ internal import Log
                 && stopped[partition.topic] == nil
         }
         guard !followed.stored.isEmpty else { return }
-        // The updates come after the ends of new topics, so that both together are one cut.
+        // The log's updates are fetched after the ends of new topics, so that both together form one consistent cut.
         if !new.isEmpty, new.count < followed.stored.count {
             ahead.merge(try await ends(stored: followed.partitions(of: new))) { $1 }
         }

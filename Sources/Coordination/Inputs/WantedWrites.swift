@@ -2,7 +2,8 @@ package import Actors
 package import Dataflow
 package import Log
 
-/// The writes that a reader must see.
+/// The writes that a reader must see before it answers: tokens of this system, and positions in other systems.
+/// ``SourcePositions`` waits for them.
 package struct WantedWrites: Sendable {
     /// A position, and the connection or source that the client has named for it.
     package struct Position: Sendable {
@@ -13,7 +14,7 @@ package struct WantedWrites: Sendable {
     /// What the tokens of pushes and answers ask for.
     package var frontier = Frontier()
     package private(set) var positions: [Position] = []
-    /// Whether the reader waits for all that the other sides have committed by now.
+    /// Whether the reader waits for everything that the sources' systems have committed by now.
     package var includesEnds: Bool = false
 
     package init() {}

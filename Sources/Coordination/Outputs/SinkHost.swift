@@ -6,12 +6,12 @@ internal import Log
 /// The driver's call for one task of a sink.
 package struct SinkRequest: Sendable, Codable, Equatable {
     var call: SinkCall
-    /// The places of the members whose rows the task writes.
+    /// The indexes of the members whose rows the task writes.
     var members: [Int]
-    /// Greater than that of the driver's earlier calls.
+    /// A number that is greater than those of the driver's earlier calls.
     var number: Int64
 
-    /// For the table of methods.
+    /// A placeholder argument, with which the method is registered in the table of remote methods.
     package static var example: SinkRequest {
         let sink: SinkDefinition = SinkDefinition(
             name: "", id: 0, connector: "", options: [:], columns: [], key: [], isAppendOnly: false)
@@ -19,10 +19,14 @@ package struct SinkRequest: Sendable, Codable, Equatable {
     }
 }
 
-/// The tasks of sinks that write on this node, in one generation. A node has one task of a sink at most.
+/// Runs the sink tasks that write from this node in one generation. ``SinkTasks``, on the driver, sends a
+/// ``SinkRequest`` for each step of a batch. The host fetches the task's share of the rows, and passes it to a writer.
+///
+/// A node has at most one task of each sink. The calls of a sink run one at a time, and a call that arrives after a
+/// newer one is refused.
 actor SinkHost {
     private let connectors: ConnectorRegistry
-    /// By ``SinkDefinition/id``.
+    /// The state of each sink's task, by ``SinkDefinition/id``.
     private var slots: [Int64: Slot] = [:]
     private var isClosed: Bool = false
 
@@ -33,13 +37,14 @@ actor SinkHost {
         var running: Task<SinkAnswer, Never>?
         var writer: SinkWriter?
         var isClosed: Bool = false
-        /// The share of the batch that ends with this epoch, until it has arrived.
+        /// This task's rows of the batch that ends with the epoch `end`. They are kept until the batch is published.
         var share: (end: Epoch, rows: [Delta])?
     }
 
     init(_ connectors: ConnectorRegistry) { self.connectors = connectors }
 
-    /// The driver may have given up a call that still runs, or is still on its way. That one ends first, or is refused.
+    /// Performs one call. The driver may have given up an earlier call: if that call still runs, it is cancelled and
+    /// awaited first, and if it arrives later, it is refused.
     func perform(_ request: SinkRequest, in group: WorkerGroup) async -> SinkAnswer {
         let id: Int64 = request.call.sink.id
         guard !isClosed, request.number > slots[id]?.number ?? .min else {
@@ -74,7 +79,7 @@ actor SinkHost {
         return answer
     }
 
-    /// Only the number of the sink's last call stays for a while, so that earlier calls are still refused.
+    /// Forgets a closed sink. The number of its last call stays for a while, so that earlier calls are still refused.
     private func forget(_ id: Int64) {
         slots[id] = slots[id].map { Slot(number: $0.number, isClosed: true) }
         let closed: [Int64] = slots.filter { $0.value.isClosed }.sorted { $0.value.number < $1.value.number }.map(\.key)
@@ -95,7 +100,7 @@ actor SinkHost {
             }
         }
         rows = sink.inPresentColumns(rows)
-        // Shards that have gone to another input give nothing.
+        // Shards that have switched to another input return no rows, which the count reveals.
         guard request.call.count.map({ $0 == SinkBatch.count(rows) }) != false else {
             throw ConnectorError("the rows of its batch are no longer here")
         }
@@ -103,7 +108,7 @@ actor SinkHost {
         return rows
     }
 
-    /// The generation is over.
+    /// Cancels all calls, because the generation is over.
     func close() {
         isClosed = true
         for slot in slots.values { slot.running?.cancel() }
@@ -111,10 +116,11 @@ actor SinkHost {
     }
 }
 
-/// Gives the tasks of a sink to the nodes of a generation. With fewer tasks than nodes, a task also writes for others.
+/// Spreads the tasks of a sink over the nodes of a generation, and sends each call to its task's ``SinkHost``. With
+/// fewer tasks than nodes, a task also writes the rows of other nodes.
 struct SinkTasks: SinkNodes {
     private let part: Part
-    /// For each task, the places of its members. It runs on the first.
+    /// For each task, the indexes of the members whose rows it writes. The task runs on the first of them.
     private let members: [[Int]]
     /// The task of each worker.
     private let tasks: [Int]
@@ -148,7 +154,7 @@ struct SinkTasks: SinkNodes {
             return await part.member.sinks.perform(request, in: part.group)
         }
         do throws(CoordinationError) {
-            // A target may take long. Gossip notices that the node is gone.
+            // The limit is long, because a target may be slow. Gossip notices if the node is gone.
             return try await other.membership.actors.callPort(
                 of: other.node, within: call.step == .close ? .milliseconds(200) : RunStep.limit
             ) { try await $0.sink(other.generation, request) }

@@ -4,7 +4,15 @@ internal import Dataflow
 internal import Log
 internal import Logging
 
-/// Opens and runs sinks as the ``EpochDriver`` says, on the node that drives the epochs.
+/// Runs the sinks, which write the changes of views to other systems. Sinks run on the node that drives the epochs,
+/// although their writes may be spread over several nodes (``SinkTasks``).
+///
+/// The ``EpochDriver`` says when to open, run and stop each sink. Opening a sink's `SinkLog` fences earlier drivers,
+/// and tells which batch was written last. A run then feeds a `SinkTask` with ``CommittedChanges``, and follows the
+/// sink's orders, such as pausing.
+///
+/// A sink that fails stops alone, and waits until it is resumed or its connection changes. The rights of a sink's owner
+/// are checked before each batch with rows is sent.
 @NodeActor final class Sinks {
     private let context: NodeContext
     private let control: ControlLog
@@ -12,39 +20,40 @@ internal import Logging
     private let generation: CurrentGeneration
     private let served: Served
     private let sources: SourceTasks
-    /// The logs that are open and that no task has taken yet. This and the next two are by ``SinkDefinition/id``.
+    /// The sink logs that are open and that no task has taken yet. The dictionaries of this class are keyed by
+    /// ``SinkDefinition/id``.
     private var logs: [Int64: SinkLog] = [:]
     private var runs: [Int64: Run] = [:]
-    /// When this node first saw each sink without a task, in nanoseconds of the monotonic clock. It is behind since then.
+    /// Since when each sink without a task has been behind, in nanoseconds of the monotonic clock.
     private var due: [Int64: Int64] = [:]
     /// The number of each sink's writer, and the last batch when that was opened.
     private var opened: [Int64: (writer: Int64, last: SinkRecord?)] = [:]
-    /// What the last task of each sink has seen arrive.
+    /// For each sink, the epoch up to which its last task has seen the changes arrive at the target.
     private var arrived: [Int64: Epoch] = [:]
     var holds: Holds { didSet { committed() } }
-    /// The rights as the fold has them. nil until they are needed after a change.
+    /// A cache of the rights in the control state. It is cleared at each control record.
     private var knownPolicy: Policy?
     /// By ``SinkDefinition/id``, why a sink cannot follow the policies that hold for its owner.
     fileprivate var policyObstacles: [Int64: String] = [:]
 
     private struct Run {
-        /// Notified at each commit, and when it may have to begin or end.
+        /// Notified at each commit, and when the run may have to begin or end.
         let committed = AsyncSignal()
-        /// Notified when it has to end, and when its orders may have changed.
+        /// Notified when the run has to end, and when the sink's orders may have changed.
         let told = AsyncSignal()
         var isStopping = false
         /// See ``CommittedChanges/isEarly``.
         var isEarly: Bool = false
-        /// nil until it has begun.
+        /// The sink's task, or nil until the task has begun.
         var task: SinkTask?
-        /// The frontier names of the topics that its input reads.
+        /// The topics that the sink's input reads, by their names in frontiers.
         var topics: [String] = []
-        /// Why it has stopped, until an operator gives it orders or changes its connection.
+        /// Why the sink has stopped. It stays stopped until it gets new orders or its connection changes.
         var failure: String?
         var hasNewOrders: Bool = false
     }
 
-    /// How long a batch may still take when its sink goes on with another input. Else it goes out again.
+    /// How long a batch may still take when its sink switches to another input. An unfinished batch is sent again.
     private static let endingTime: Duration = .seconds(2)
 
     nonisolated init(
@@ -113,7 +122,7 @@ internal import Logging
         let ids = Set(generation.progress.sinks.sinks.map(\.id))
         (logs, due) = (logs.filter { ids.contains($0.key) }, due.filter { ids.contains($0.key) })
         (opened, arrived) = (opened.filter { ids.contains($0.key) }, arrived.filter { ids.contains($0.key) })
-        // Opening it would fence the sink of a later driver.
+        // A driver that has been replaced must not open the sink's log, because that would fence the later driver.
         if context.cluster != nil {
             await control.readUpdates()
             guard membership.adopted?.generation == part.generation else {
@@ -123,7 +132,8 @@ internal import Logging
         do throws(CoordinationError) {
             let before: (writer: Int64, last: SinkRecord?)? = opened[sink.id]
             let last: SinkRecord? = try await openLog(of: sink)
-            // A former driver has woken up, and the workers do not know what it has written.
+            // Another writer has added a batch: a former driver has woken up, and the workers do not know what it has
+            // written.
             if let before, last != before.last, last?.writer != before.writer { return .sinkEnded(sink.id, .fenced) }
             return .sinkOpened(sink.id, .success(last))
         } catch {
@@ -132,7 +142,7 @@ internal import Logging
         }
     }
 
-    /// From now on, ``stop(_:)`` ends the run that is about to begin.
+    /// Registers a run that is about to begin, so that ``stop(_:)`` can already end it.
     func expectRun(of sink: SinkDefinition) {
         runs[sink.id] = Run()
         runs[sink.id]?.topics = Lineage(of: [sink.relation], state).topics.map(\.frontierName)
@@ -141,7 +151,7 @@ internal import Logging
     func run(_ sink: SinkDefinition, since: Epoch, _ part: Part) async -> ActiveSinks.Ending {
         defer { runs[sink.id] = nil }
 
-        // A sink that came while the generation began has no open log yet.
+        // A sink that was created while the generation began has no open log yet.
         guard let run = runs[sink.id], let log = logs.removeValue(forKey: sink.id) else { return .stopped }
         if let reason = hold(of: sink) { noteFailure(of: sink, reason) }
         while hold(of: sink) != nil {
@@ -208,7 +218,7 @@ internal import Logging
         return now?.options ?? sink.options == sink.options
     }
 
-    /// A sink that has failed for good begins again when it is resumed, or when its connection changes.
+    /// Waits until a sink that has failed for good may begin again: when it is resumed, or when its connection changes.
     private func waitForRemedy(_ run: Run, of sink: SinkDefinition, _ reason: String) async -> ActiveSinks.Ending {
         runs[sink.id]?.failure = reason
         runs[sink.id]?.hasNewOrders = false
@@ -216,7 +226,8 @@ internal import Logging
         return .stopped
     }
 
-    /// nil if the sink was dropped, or goes on with another input. A lack of rights counts as an order to pause.
+    /// Returns the sink's orders, or nil if the sink was dropped or has another input. A lack of rights counts as an
+    /// order to pause.
     private func orders(of sink: SinkDefinition) -> SinkOrders? {
         guard let relation: Relation = state.catalog[sink.relation] else { return nil }
         var orders: SinkOrders = relation.orders ?? SinkOrders()
@@ -265,7 +276,7 @@ internal import Logging
         return relation.dependencies.filter { $0 != input }.flatMap { sources.stoppedTables(under: $0) }.first
     }
 
-    /// Until the run has to stop, or has other orders. A sink that is gone keeps its orders until it is stopped.
+    /// Waits until the run has to stop or gets other orders. A dropped sink keeps its orders until it is stopped.
     private func wait(_ run: Run, _ task: SinkTask, while given: SinkOrders?) async {
         let sink: SinkDefinition = task.sink
         while goesOn(sink), (orders(of: sink) ?? given) == given { await run.told.wait() }
@@ -281,7 +292,7 @@ internal import Logging
         runs[id]?.committed.notify()
     }
 
-    /// Why an operator must let the sink begin. nil if nobody need.
+    /// Why the sink must wait until an administrator releases it, or nil if it need not.
     private func hold(of sink: SinkDefinition) -> String? { holds.reason(for: sink) }
 
     /// Why the sink does not go on by itself. nil if it does.
@@ -294,12 +305,13 @@ internal import Logging
         generation.progress.holds.oldest(over: [sink.relation])?.reason(for: sink.relation, state.catalog)
     }
 
-    /// An epoch was committed.
+    /// Wakes all sinks, because an epoch was committed.
     func committed() {
         for run in runs.values { run.committed.notify() }
     }
 
-    /// The workers have finished an epoch before its record is durable.
+    /// Wakes the sinks that may start early, because the workers have finished an epoch whose record is not yet
+    /// durable.
     func finished() {
         for run in runs.values where run.isEarly { run.committed.notify() }
     }
@@ -416,7 +428,7 @@ internal import Logging
 }
 
 extension NodeRuntime {
-    /// Tells the status of a sink why the sink cannot follow its owner's policies. nil takes that back.
+    /// Sets the reason, shown in the status, why a sink cannot follow its owner's policies. Pass nil to clear it.
     package func note(obstacle: String?, toPoliciesOfSink id: Int64) {
         sinks.policyObstacles[id] = obstacle
         if obstacle != nil { context.eventBus.announce(.status) }
@@ -430,11 +442,12 @@ extension ControlState {
     }
 }
 
-/// The committed changes of one sink in one generation.
+/// The feed from which a `SinkTask` takes its batches in one generation. It chooses the epoch at which each batch ends,
+/// and collects the sink's changes up to that epoch from the workers.
 private struct CommittedChanges: SinkFeed {
     let sink: RelationID
     let input: Int64?
-    /// The frontier names of the topics that it reads. Its points name only these.
+    /// The topics that the sink reads, by their names in frontiers. The sink's points name only these topics.
     let topics: [String]
     /// The epoch from which the main dataflow has the sink.
     let since: Epoch
@@ -444,12 +457,14 @@ private struct CommittedChanges: SinkFeed {
     let group: WorkerGroup
     /// Notified at each commit.
     let signal: AsyncSignal
-    /// Whether it also has the ``EpochDriver/finished`` epoch. The target must show nothing before the log has the batch.
+    /// Whether the feed also offers the ``EpochDriver/finished`` epoch, which is not committed yet. The target must
+    /// then show nothing before the log has the batch.
     let isEarly: Bool
-    /// nil if its rows never change, so that a larger batch saves none.
+    /// Tells whether sources have a backlog. This is nil for an append-only sink, where a larger batch saves no rows.
     let pace: EpochPace?
-    /// Whether it is under a policy that reads the clock. Rows may be written between the end of its owner's time and the
-    /// next tick. So a batch ends with an epoch that has a new tick, which is later than all records of that epoch.
+    /// Whether the sink is under a policy that reads the clock. Rows may be written between the moment at which the
+    /// owner's right ends and the next tick. So a batch ends with an epoch that has a new tick, which is later than all
+    /// records of that epoch.
     let awaitsTick: Bool
     /// Throws unless the sink's owner may send rows now.
     let checkRights: @NodeActor @Sendable () async throws(ConnectorError) -> Void
@@ -475,7 +490,8 @@ private struct CommittedChanges: SinkFeed {
             epoch: committed.epoch, frontier: frontier.token, clock: committed.clock, input: input)
     }
 
-    /// How far it may write. nil if a commit's rows are missing, or an expectation holds it at an epoch that is gone.
+    /// The epoch up to which the sink may write. This is nil while a commit's rows are missing, or if an expectation
+    /// holds the sink at an epoch that is gone.
     @NodeActor private var due: EpochDriver.Committed? {
         let epochs = generation.progress
         guard !control.state.catalog.awaitsCommit(sink) else { return nil }

@@ -4,14 +4,15 @@ package import Log
 
 /// The result of an append: where each record is.
 package struct AppendReceipt: Sendable, Equatable {
-    /// The place of each record of the request, in order.
+    /// The partition and offset of each record of the request, in order.
     package var locations: [Location]
     private let topic: String
     /// The topic's ``ControlState/Topic/tag``.
     package let tag: String?
     /// Whether an earlier request with the same idempotency key made the append.
     package var isRepeated: Bool
-    /// Microseconds since 1970. nil if an earlier request made the append, or if there was nothing to append.
+    /// When the records were appended, in microseconds since 1970. This is nil if an earlier request made the append,
+    /// or if there was nothing to append.
     package var appendTime: Int64?
     /// The values of all records, if they were parsed on the way.
     package var parsed: ParsedPush?
@@ -62,7 +63,7 @@ struct RecordOffsets {
     private(set) var runs: [(partition: Int, run: OffsetRun)] = []
     private(set) var slots: [Int]
 
-    /// One run for each partition, or more if others wrote between the records.
+    /// Makes one run for each partition, or several if other writers appended between the records.
     init(_ placed: PlacedRecords, _ result: AppendResult) {
         slots = placed.slots.map(Int.init)
         guard !result.runs.isEmpty else {
@@ -113,7 +114,7 @@ enum AppendAnswer {
         return bytes
     }
 
-    /// The records' places. nil if the bytes are no such answer.
+    /// Returns the records' locations, or nil if the bytes are not a stored answer.
     static func decode(_ bytes: [UInt8]) -> [AppendReceipt.Location]? {
         var rest = bytes[...]
         guard rest.popFirst() == 1, let partitionCount = read(&rest), partitionCount <= rest.count else { return nil }

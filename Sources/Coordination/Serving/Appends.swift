@@ -4,9 +4,9 @@ package import Dataflow
 package import Log
 package import Reading
 
-/// A client's key for one append. A retry with the same key gets the first answer.
+/// A client's idempotency key for one append. A retry with the same key gets the answer of the first attempt.
 package struct AppendKey: Sendable, Equatable {
-    /// At most 128 bytes.
+    /// The key that the client has chosen, of at most 128 bytes.
     package var key: String
     /// A hash of the request's body. The same key with another hash is an `idempotencyConflict`.
     package var bodyHash: UInt64
@@ -17,20 +17,29 @@ package struct AppendKey: Sendable, Equatable {
     }
 }
 
-/// The part of an append that one request has brought.
+/// Describes the records that one client request contributes to an append, which may combine several requests.
 package struct AppendRequest: Sendable {
-    /// How many records.
+    /// The number of the request's records.
     package var count: Int
-    /// nil if the sender has named none.
+    /// The origin that the sender has named, if any.
     package var origin: Origin?
 
     package init(count: Int, origin: Origin? = nil) { (self.count, self.origin) = (count, origin) }
 }
 
-/// Holds a push to the constraints of its tables. It returns the records to append instead, or nil to append them as they are.
+/// Checks a push against the constraints of its tables. Returns the records to append instead, or nil to append the
+/// original records.
 package typealias PushValidator = @Sendable (RecordSet, CatalogState) throws(CoordinationError) -> RecordSet?
 
-/// Appends to the topics of tables. The records of one request are in one atomic append.
+/// Appends clients' records to the topics of tables. Any node accepts appends, and writes them with its own writer.
+///
+/// Call ``open()`` once, before the first append. An append then chooses an ``AppendTarget`` on the node's actor. The
+/// validation, the partitioning and the write run on the caller's executor, so that a large request does not hold up
+/// the node.
+///
+/// The records of one request are appended atomically, and are durable when the call returns. A request that repeats an
+/// idempotency key appends nothing, and gets the first request's offsets. An append does not wait for views: a query
+/// that must see the records passes the token of the ``AppendReceipt``.
 @NodeActor final class Appends {
     private nonisolated let context: NodeContext
     private let control: ControlLog
@@ -40,7 +49,7 @@ package typealias PushValidator = @Sendable (RecordSet, CatalogState) throws(Coo
     private var writer: (any LogWriter)?
     /// The partition for the next request's records, by topic.
     private var nextPartition: [String: Int] = [:]
-    /// By topic, records that clients have appended here.
+    /// How many records clients have appended through this node, by topic.
     private(set) var records: [String: Int64] = [:]
 
     nonisolated init(_ context: NodeContext, control: ControlLog, served: Served, generation: CurrentGeneration) {
@@ -50,7 +59,7 @@ package typealias PushValidator = @Sendable (RecordSet, CatalogState) throws(Coo
         self.generation = generation
         control.accepted.listen(self) { appends, accepted in
             appends.forgetTopics(after: accepted)
-            // It may begin an erasure that another node carries out.
+            // The change may begin an erasure that another node carries out, so cached batches must not be used again.
             if case .change = accepted.record { context.log.recentBatches?.removeAll() }
         }
     }
@@ -70,9 +79,9 @@ package typealias PushValidator = @Sendable (RecordSet, CatalogState) throws(Coo
 
     private static let writerID = "ingest"
 
-    /// Ends open appends of nodes that are no longer members, so that they hold up nobody.
+    /// Ends the open appends of nodes that are no longer members, so that those appends do not block readers.
     ///
-    /// - Parameter cutOff: members that cannot end their appends either.
+    /// - Parameter cutOff: members that cannot reach the log, whose open appends are ended too.
     func releaseOthers(and cutOff: Set<NodeID>) async throws(CoordinationError) {
         guard context.cluster != nil else { return }
         let prefix = SystemTopic.prefix + Self.writerID + "."
@@ -105,7 +114,7 @@ package typealias PushValidator = @Sendable (RecordSet, CatalogState) throws(Coo
         return result.frontier(of: appends)
     }
 
-    /// Appends to exactly these partitions, all or none, whoever else writes them.
+    /// Appends to exactly these partitions, all or none, even if a connector writes them.
     func append(_ appends: [PartitionAppend], idempotency: Idempotency? = nil) async throws(CoordinationError)
         -> AppendResult
     {
@@ -120,10 +129,12 @@ package typealias PushValidator = @Sendable (RecordSet, CatalogState) throws(Coo
     /// Appends records to a table's topic, all or none. Returns when they are durable.
     ///
     /// If an upsert table reads the topic, a record's key decides its partition (``KeyPlacement``). Otherwise all
-    /// records go to one partition. Their origin decides which, or else requests that follow each other use another one.
+    /// records of a request go to one partition. The request's origin decides which, and requests without an origin
+    /// take the partitions in turn.
+    ///
+    /// - Parameter requests: the requests that the records came in. It may be empty for one request without an origin.
     /// - Throws: ``CoordinationError``: `topicUnknown`, `notWritable`, `tooLarge`, `idempotencyConflict`, `logBusy`,
     ///   `diskFull`, `indefinite`, `log`; `notReady` while the node replays.
-    /// - Parameter requests: those that have brought the records. It may be empty for one without an origin.
     nonisolated func append(
         topic name: String, records: RecordSet, requests: [AppendRequest], idempotency: AppendKey?,
         screen: PushValidator?
@@ -178,7 +189,8 @@ package typealias PushValidator = @Sendable (RecordSet, CatalogState) throws(Coo
         return receipt
     }
 
-    /// Where an append goes. The actor decides this at once.
+    /// Everything that is needed to assign an append's records to partitions. It is taken from the catalog in one step
+    /// on the node's actor, and then used outside that actor.
     struct AppendTarget: Sendable {
         var writer: any LogWriter
         var partitionCount: Int
@@ -201,7 +213,7 @@ package typealias PushValidator = @Sendable (RecordSet, CatalogState) throws(Coo
 
         private var hasOrigins: Bool { requests.contains { $0.origin != nil } }
 
-        /// `first` is the place of the first record in its append.
+        /// Assigns the records to partitions. `first` is the index of the first record within its append.
         func place(_ records: RecordSet, from first: Int = 0, parses: Bool = false) -> PlacedRecords {
             let named: RecordSet = renaming.map(records.renamed) ?? records
             let records: RecordSet =
@@ -229,7 +241,9 @@ package typealias PushValidator = @Sendable (RecordSet, CatalogState) throws(Coo
         }
     }
 
-    /// - Parameter partition: the one that was chosen before. nil to choose the next.
+    /// Chooses where an append to the topic goes.
+    ///
+    /// - Parameter partition: a partition that was chosen earlier, or nil to take the next in turn.
     func target(_ name: String, _ requests: [AppendRequest], partition: Int? = nil) throws(CoordinationError)
         -> AppendTarget
     {
@@ -261,7 +275,7 @@ package typealias PushValidator = @Sendable (RecordSet, CatalogState) throws(Coo
             target.partition = partition
             return target
         }
-        // Requests that come together make one batch, unless that could make some of them late.
+        // Requests that arrive together share one partition, unless that could make some of their records late.
         target.spreads = requests.count > 1 && topic.tables.contains { $0.schema.eventTime != nil }
         target.partition = nextPartition[name] ?? 0
         let rounds: Int = target.spreads ? requests.count { $0.origin == nil } : requests.first?.origin == nil ? 1 : 0
@@ -295,7 +309,7 @@ package typealias PushValidator = @Sendable (RecordSet, CatalogState) throws(Coo
         return topic
     }
 
-    /// Whether all tables begin behind these records, though no retention has deleted them.
+    /// Whether all tables of the topic start after these records, although no retention has deleted them.
     private func areSkipped(_ locations: [AppendReceipt.Location], of name: String) -> Bool {
         guard let topic: ControlState.Topic = control.state.topics[name],
             let place: AppendReceipt.Location = locations.first

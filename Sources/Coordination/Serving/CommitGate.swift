@@ -2,7 +2,10 @@ internal import Actors
 internal import Log
 internal import Synchronization
 
-/// The newest committed epoch, and the tasks that wait for an epoch that covers a frontier.
+/// Lets tasks wait until a committed epoch covers a frontier. This is how a query reads its client's own writes.
+///
+/// ``Served`` calls ``commit(_:isOpen:)`` for each epoch, and any thread may call ``wait(for:atMost:)``. A wait
+/// succeeds only while the gate is open, which means that queries may see the epoch. ``close()`` ends all waits.
 final class CommitGate: Sendable {
     struct Committed: Sendable {
         var epoch: Epoch
@@ -24,10 +27,10 @@ final class CommitGate: Sendable {
     }
 
     private let state = Mutex(State())
-    /// Notified when a task begins to wait.
+    /// Notified when a task begins to wait, so that the driver can start the next epoch sooner.
     let demand = AsyncSignal()
 
-    /// A newer epoch is committed. With `isOpen`, queries may see it.
+    /// Sets the committed frontier. If `isOpen`, queries may see it, and the waiters that it covers are resumed.
     func commit(_ frontier: Frontier, isOpen: Bool) {
         let woken = state.withLock { state in
             state.frontier = frontier
@@ -39,7 +42,7 @@ final class CommitGate: Sendable {
         for waiter in woken { waiter.continuation.resume(returning: true) }
     }
 
-    /// Nothing more will be committed.
+    /// Fails all waits, because nothing more will be committed.
     func close() {
         let woken = state.withLock { state in
             state.isClosed = true
@@ -71,7 +74,7 @@ final class CommitGate: Sendable {
             state.nextID += 1
             return state.nextID
         }
-        // A cancellation that came after the answer has left its mark.
+        // A cancellation that comes after the answer leaves its id in `cancelled`, so the id is removed here.
         defer { state.withLock { _ = $0.cancelled.remove(id) } }
         return await withTaskCancellationHandler {
             await withCheckedContinuation { continuation in

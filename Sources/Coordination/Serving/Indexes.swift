@@ -3,8 +3,8 @@ internal import Dataflow
 internal import Log
 internal import Logging
 
-/// Tells this node's shards which indexes they keep. So these are built before a query needs them, and dropped ones
-/// release their memory.
+/// Tells this node's shards which indexes to keep, whenever the catalog or the generation changes. So an index is built
+/// before a query needs it, and a dropped index releases its memory.
 @NodeActor final class Indexes {
     let context: NodeContext
     private let control: ControlLog

@@ -4,25 +4,28 @@ internal import Log
 internal import Reading
 internal import Synchronization
 
-/// Says of records that were just appended whether they will be late, without waiting for the workers.
+/// Predicts whether records that were just appended will be late, so that their sender can be told without waiting for
+/// the workers.
 ///
-/// It judges them as the workers will, if it knows all records before them: from the workers' reports, and from this
-/// node's own appends. Otherwise a record is sure to be in time only if no earlier one can be far enough ahead.
+/// Call ``learn(_:_:_:)`` before an append, and ``judge(_:of:_:_:_:)`` after it. If the forecast knows all earlier
+/// records of a partition, from the workers' reports and this node's own appends, it decides exactly as the workers
+/// will. Otherwise it calls a record's fate unknown, unless the record is so recent that no earlier record can make it
+/// late.
 package final class LateForecast: Sendable {
     package enum Disposition: Sendable {
         case late, unknown
     }
 
-    /// What the records below an offset have said.
+    /// The event times that a partition's records below the offset `end` have established.
     private struct Known {
         var end: Int64 = 0
         var origins: Origins = Origins()
     }
 
-    /// By table, for each partition.
+    /// What is known of each partition, by table.
     private let known: Mutex<[RelationID: [Known]]> = Mutex([:])
 
-    /// Takes the reports that are further than what it knows. Call it before each append.
+    /// Adopts the workers' reports where they are ahead of the forecast. Call this before each append.
     func learn(_ topic: ControlState.Topic, _ reports: SourceReports, _ catalog: CatalogState) {
         known.withLock { known in
             for table in topic.tables where table.schema.lateTime != nil {
@@ -58,7 +61,7 @@ package final class LateForecast: Sendable {
             var partitions: [Known] = known.removeValue(forKey: table.id) ?? []
             defer { known[table.id] = partitions }
             var first: Int = 0
-            // The partitions that have come to the table's present rule.
+            // The partitions whose known event times have been adapted to the table's present rule.
             var adopted: Set<Int> = []
             for request in requests {
                 for record in first..<first + request.count {

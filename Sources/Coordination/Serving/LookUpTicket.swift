@@ -4,30 +4,35 @@ package import Dataflow
 package import Log
 internal import Synchronization
 
-/// What the node's actor has found out about one committed epoch. With it, a session runs a ``QueryProgram`` on its own thread.
+/// Lets a session run a ``QueryProgram`` on its own thread, without calling the node's actor for each query.
+///
+/// A ticket caches what the actor has found out about one committed epoch: which relations can be read without a wait
+/// or a warning, and where their shards are. Get one from ``NodeRuntime/ticket(for:at:after:)``. A ticket is valid only
+/// for a moment, throughout which the node is known to hold its lease. So check ``isValid`` after reading.
 package final class LookUpTicket: Sendable {
     /// Where the rows of a relation are.
     struct RelationLocation: Sendable {
         /// The relation's key, and the parts of it that decide where a row lies. nil if a row may lie anywhere.
         let route: (key: [Int], parts: [Int])?
-        /// By worker. Those of other nodes are missing.
+        /// The relation's shards on this node, by worker. `errors` has the shards of its dead letters.
         let shards: [Int: ViewShard]
         let errors: [Int: ViewShard]
     }
 
     private static let lastSerial: Atomic<Int> = Atomic(0)
 
-    /// No other ticket of the process has this number.
+    /// A number that is unique among the tickets of this process.
     package let serial: Int = LookUpTicket.lastSerial.add(1, ordering: .relaxed).newValue
     package let catalog: CatalogState
     package var epoch: Epoch { serving.epoch }
     package var frontier: Frontier { serving.frontier }
-    /// What waits for its epoch.
+    /// The frontier that stands for the ticket's epoch.
     package let point: Frontier
     let serving: Serving
-    /// The relations that it was asked about. nil inside says that there is something to wait for or to explain.
+    /// The locations of the relations that were asked for. A nil value means that the relation needs an ordinary query,
+    /// which can wait or explain an error.
     fileprivate let places: Mutex<[RelationID: RelationLocation?]> = Mutex([:])
-    /// The node holds its lease until then, in the nanoseconds of the monotonic clock.
+    /// When the ticket expires, in nanoseconds of the monotonic clock. The node holds its lease at least until then.
     private let end: Int64
 
     fileprivate init(_ catalog: CatalogState, _ serving: Serving, end: Int64) {
@@ -41,7 +46,7 @@ package final class LookUpTicket: Sendable {
 
     var isValid: Bool { MonotonicClock.nanoseconds < end }
 
-    /// Whether it knows where all rows of the program are, and nothing holds them back.
+    /// Whether the ticket has the locations of all relations of the program, and no hold applies to them.
     package func serves(_ program: QueryProgram) -> Bool {
         places.withLock { places in program.relations.allSatisfy { (places[$0] ?? nil) != nil } }
             && (serving.holds.isEmpty || serving.holds.oldest(over: program.relations + program.inlinedViews) == nil)
@@ -54,17 +59,18 @@ package final class LookUpTicket: Sendable {
     }
 }
 
-/// The tickets that hold now. They go whenever something is committed or decided, and after a moment in any case.
+/// Caches the current ``LookUpTicket``s, so that any thread can get them. The cache is emptied at each commit and each
+/// control record, and expires after `lifetime` in any case.
 final class LookUpTickets: Sendable {
     fileprivate struct State {
         var newest: LookUpTicket?
-        /// The one for the earlier epoch that was asked for last.
+        /// The ticket for the pinned earlier epoch that was last asked for.
         var pinned: LookUpTicket?
         var catalog: CatalogState?
         var end: Int64 = 0
     }
 
-    /// In microseconds. It is far shorter than a lease.
+    /// How long a ticket is valid, in microseconds. This is far shorter than the node's lease.
     fileprivate static let lifetime: Int64 = 100_000
     fileprivate let state: Mutex<State> = Mutex(State())
 
@@ -82,7 +88,7 @@ final class LookUpTickets: Sendable {
 }
 
 extension NodeRuntime {
-    /// The same as ``servedState``, but usually without a change of threads.
+    /// Returns ``servedState``, usually from a cache and without switching to the node's actor.
     package nonisolated func currentCatalog() async -> CatalogState {
         if let catalog: CatalogState = served.tickets.current?.catalog { return catalog }
         return await served.renewTickets().catalog
@@ -91,8 +97,8 @@ extension NodeRuntime {
     /// The ticket for the newest epoch. nil unless one was given out a moment ago.
     package nonisolated var knownTicket: LookUpTicket? { served.tickets.known(at: nil) }
 
-    /// A ticket that serves the program, at a pinned epoch or else at the newest one, which must cover `after`. nil if there
-    /// is anything to wait for or to explain. Then ask by an ordinary query.
+    /// Returns a ticket for the program, at the pinned epoch or else at the newest epoch, which must cover `after`.
+    /// Returns nil if the read would have to wait or to warn. The caller then runs an ordinary query.
     package nonisolated func ticket(
         for program: QueryProgram, at pin: PinnedEpoch? = nil, after: Frontier = Frontier()
     ) async -> LookUpTicket? {
@@ -106,7 +112,7 @@ extension NodeRuntime {
 }
 
 extension Served {
-    /// Begins another round of tickets, unless one is running.
+    /// Returns the catalog and the expiry time for tickets, and starts a new validity period if none is running.
     fileprivate func renewTickets() -> (catalog: CatalogState, end: Int64) {
         if let state: LookUpTickets.State = tickets.current, let known: CatalogState = state.catalog {
             return (known, state.end)
@@ -140,7 +146,7 @@ extension Reads {
         let readable: [Relation] = unknown.compactMap { catalog[$0] }.filter {
             isReadable($0.id, at: serving.epoch, newest, catalog)
         }
-        // Rows may have moved since an earlier epoch.
+        // Rows may have moved to other workers since an earlier epoch, so only the newest epoch is routed by key.
         let routes: [[Int]?] = readable.map { isNewest ? route(of: $0) : nil }
         let own: LocalMember? = serving.group.members.lazy.compactMap { $0 as? LocalMember }.first
         let sets: [(worker: Int, shards: ShardSet)] = await own?.shardsByWorker ?? []

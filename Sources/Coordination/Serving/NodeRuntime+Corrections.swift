@@ -3,11 +3,11 @@ package import Dataflow
 internal import Log
 internal import Reading
 
-/// What amendments and partial replays need of a node.
+/// The services that amendments and partial replays need from a node.
 extension NodeRuntime {
-    /// Builds a slice of some views again, and puts it in the place of theirs. Returns once queries see that.
+    /// Builds a slice of some views again, and replaces that slice of their rows. Returns once queries see the result.
     ///
-    /// If nodes come, go or fail meanwhile, it goes on from its checkpoint.
+    /// If nodes join, leave or fail in the meantime, the replay continues from its checkpoint.
     package func replay(_ partialBackfill: PartialBackfill, after version: Int64) async throws(CoordinationError)
         -> PartialBackfillReport
     {
@@ -25,7 +25,8 @@ extension NodeRuntime {
         generation.progress.isReplayingSlice || !generation.progress.isCaughtUp || control.state.move != nil
     }
 
-    /// Ends the record of a partial replay, unless it has ended. The driver then stops that replay.
+    /// Marks the record of a partial replay as discarded, unless the replay has ended. The driver then stops the
+    /// replay.
     package nonisolated func discardReplay(_ number: Int, note: String?) async throws {
         try await store { releases in
             guard var record: ReplayRecord = releases.job(number)?.replay, record.state == .replaying else {
@@ -63,7 +64,7 @@ extension NodeRuntime {
         }
     }
 
-    /// The dead letters of a sink, also those that are closed.
+    /// Returns the dead letters of a sink, including the closed ones.
     package nonisolated func letters(of sink: SinkDefinition) async throws(CoordinationError) -> [SinkLetter] {
         try await context.once { () async throws(LogError) in
             try await SinkLog.letters(in: SinkLog.topics(of: sink, in: context.log).deadLetters, context.log).all
@@ -85,7 +86,7 @@ extension NodeRuntime {
     /// The topic that a table reads.
     package func topic(of table: TableSchema) -> ControlState.Topic? { control.state.topics[table.topic] }
 
-    /// Passes on the rows of some records of a table, whether it has refused or voided them or not.
+    /// Calls `body` with the rows of the table's records at `offsets`, even if the table has refused or voided them.
     package nonisolated func forEachRow(
         of table: RelationID, at offsets: OffsetSet, _ body: (Delta) throws(QueryError) -> Void
     ) async throws(CoordinationError) {
@@ -105,10 +106,10 @@ extension NodeRuntime {
         await held.release()
     }
 
-    /// Appends rows as ``Replacement`` records, all or none. They count for nobody yet. Returns where they are, once an
-    /// epoch covers them.
+    /// Appends rows as ``Replacement`` records, all or none. No table uses these records yet. Returns their offsets
+    /// once an epoch covers them.
     ///
-    /// - Parameter rows: by partition, as the log holds them.
+    /// - Parameter rows: the rows by partition, encoded as the log stores them.
     package func append(replacements rows: [Int: [[UInt8]]], to table: TableSchema) async throws(CoordinationError)
         -> OffsetSet
     {
@@ -125,7 +126,7 @@ extension NodeRuntime {
         return result.offsets(of: all)
     }
 
-    /// Stores the record of a job, unless `make` gives none. It is asked again if another change comes first.
+    /// Stores the job record that `make` returns, if any. `make` is called again if another change comes first.
     @discardableResult
     package nonisolated func store(_ make: (Releases) throws -> JobRecord?) async throws -> JobRecord? {
         while true {
@@ -147,7 +148,7 @@ extension NodeRuntime {
 }
 
 extension AppendResult {
-    /// Where the records of its appends are. All must be for one topic.
+    /// Returns the offsets of the appended records. All of `appends` must be for one topic.
     func offsets(of appends: [PartitionAppend]) -> OffsetSet {
         var ranges: [Int: [Range<Int64>]] = [:]
         for (place, append) in appends.enumerated() {

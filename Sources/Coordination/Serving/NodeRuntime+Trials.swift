@@ -5,8 +5,8 @@ internal import Log
 internal import Reading
 
 extension NodeRuntime {
-    /// Reads the newest records of a table's topic as each of these tables would. They need not be in the catalog.
-    /// Returns also how many records the topic has. nil if no epoch says that yet.
+    /// Reads the newest records of a table's topic as each of `schemas` would, which need not be in the catalog. Also
+    /// returns the topic's number of records. Returns nil if no epoch is committed yet.
     package func tryReading(
         _ id: RelationID, as schemas: [TableSchema], atMost most: Int64, findsReplaced: Bool
     ) async throws(CoordinationError) -> (trials: [TableTrial], records: Int64)? {
@@ -27,7 +27,7 @@ extension NodeRuntime {
         var failure: QueryError?
         for schema in schemas where failure == nil {
             var source: TableLog = held.log(as: schema.endingSchemaVersions(of: held.topic))
-            // A generator refuses nothing.
+            // A generator's records are never refused, so none need to be read.
             source.parts = held.topic.plan.origin.computed == nil ? parts : []
             do throws(QueryError) {
                 trials.append(try await TableTrial(of: source, findsReplaced: findsReplaced))
@@ -38,9 +38,9 @@ extension NodeRuntime {
         return (trials, records)
     }
 
-    /// Runs copies of operators over the first records of their tables. They need not be in the catalog.
+    /// Runs copies of operators over the first records of their tables, which need not be in the catalog.
     ///
-    /// - Parameter tables: for source nodes, their table, and one of the catalog that reads the same topic.
+    /// - Parameter tables: for each source node, its schema, and a table of the catalog that reads the same topic.
     package func tryBuilding(
         _ graph: [GraphNode], tables: [OperatorID: (schema: TableSchema, like: RelationID)]
     ) async throws(CoordinationError) -> BuildTrial {
@@ -68,7 +68,8 @@ extension NodeRuntime {
 }
 
 extension TableSchema {
-    /// A version that is only planned has a schema version without an end. All the records that are there belong to it.
+    /// Returns the table with its open schema versions extended over all records of the topic. A version that is only
+    /// planned has such a schema version without an end.
     fileprivate func endingSchemaVersions(of topic: ControlState.Topic) -> TableSchema {
         var table: TableSchema = self
         for (place, schemaVersion) in (lineage?.schemaVersions ?? []).enumerated() where schemaVersion.ends == nil {

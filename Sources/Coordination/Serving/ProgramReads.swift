@@ -3,9 +3,9 @@ internal import Cluster
 package import Dataflow
 internal import Log
 
-/// What a run of a ``QueryProgram`` has given, and what it took.
+/// The result of running a ``QueryProgram``, and what the run cost.
 package struct ProgramOutcome: Sendable {
-    /// nil if the query must run in the ordinary way.
+    /// The result, or nil if the query must run in the ordinary way.
     package var result: QueryResult?
     /// Set if the run has only stopped because it would have had to wait.
     package var wouldWait: Bool = false
@@ -20,11 +20,11 @@ package struct ProgramOutcome: Sendable {
 /// Ends a run that keeps its thread for too long, because other connections share that thread.
 private final class WorkLimit {
     let began: Int64 = MonotonicClock.nanoseconds
-    /// The thread's CPU time when it was first read. A wait for the CPU does not make a query slow, but that
-    /// clock is dear, so a short run never reads it.
+    /// The thread's CPU time at the first check. CPU time is used because waiting for the CPU does not make a query
+    /// slow. That clock is expensive to read, so a short run never reads it.
     private var first: Int64?
 
-    /// In nanoseconds.
+    /// For this many nanoseconds a run is not checked. After that it may use `most` nanoseconds of CPU time.
     private static let unwatched: Int64 = 1_000_000
     private static let most: Int64 = 30_000_000
 
@@ -37,7 +37,8 @@ private final class WorkLimit {
 }
 
 extension LookUpTicket {
-    /// Runs on the caller's thread, if all rows are on this node and their workers have nothing to do.
+    /// Runs the program on the caller's thread without waiting. That succeeds only if all rows are on this node and
+    /// their workers are idle.
     package func runAtOnce(_ run: ProgramRun) -> ProgramOutcome {
         var outcome = ProgramOutcome()
         switch advance(run) {
@@ -82,7 +83,8 @@ extension LookUpTicket {
         return .found(all)
     }
 
-    /// Asks all nodes at once that can have rows of the read. nil if one declines, or does not answer in time.
+    /// Reads from all nodes that can have matching rows, in parallel. Returns nil if a node declines or does not answer
+    /// in time.
     fileprivate func fetch(_ read: ShardRead, within limit: Duration, _ roundTrips: inout Int) async
         -> ShardRead.FoundRows?
     {
@@ -119,10 +121,11 @@ extension LookUpTicket {
 }
 
 extension NodeRuntime {
-    /// How long a step waits for another node. The ordinary path knows how to wait for a recovery.
+    /// How long a step waits for another node. After that the query runs in the ordinary way, which can wait for a
+    /// recovery.
     private nonisolated static let stepLimit: Duration = .seconds(2)
 
-    /// Runs at the ticket's epoch, on the caller's thread as far as the rows are at hand.
+    /// Runs a program at the ticket's epoch. Local rows are read on the caller's thread, and others are fetched.
     package nonisolated func run(_ run: ProgramRun, by ticket: LookUpTicket, before deadline: ContinuousClock.Instant)
         async -> ProgramOutcome
     {
@@ -154,14 +157,15 @@ extension [ViewShard] {
     }
 }
 
-/// Asks another node for what some of its workers find for a read. The answer has no bytes if one of them declines.
+/// Asks another node to perform a ``ShardRead`` on some of its workers. The answer is empty if a worker declines.
 struct ProgramRequest: Sendable {
     let generation: Generation
     let epoch: Epoch
     let workers: [Int]
     let read: ShardRead
 
-    /// No CBOR begins with this byte. So the other requests for rows differ, and a node of an earlier release refuses.
+    /// The first byte of this request. No CBOR begins with this byte, so the request differs from the other requests
+    /// for rows, and a node of an earlier release refuses it.
     private static let mark: UInt8 = 0xFF
 
     var bytes: [UInt8] {

@@ -22,7 +22,8 @@ extension CatalogState {
 }
 
 extension Serving {
-    /// The holds that the dead letters of a relation set off at this epoch. It is empty if the relation has none.
+    /// Returns the kinds of hold that the relation's dead letters trigger at this epoch. The set is empty if there are
+    /// no dead letters.
     func holds(setOffBy relation: RelationID) async throws(CoordinationError) -> Set<FailureHold> {
         let answer: FragmentRows = try await group.rows(
             .errors, of: relation, asOf: epoch, through: .kindsOfDeadLetters)
@@ -38,8 +39,8 @@ extension Serving {
 }
 
 extension QueryFragment {
-    /// Gives `true` if some row errors have one of the ``FailureHold/resultMessages``, and `false` if there are other dead
-    /// letters. Rows that wait for a recorded function do not count.
+    /// A fragment over dead letters that yields a row `true` if some have one of the ``FailureHold/resultMessages``,
+    /// and a row `false` if there are others. Rows that wait for a recorded function do not count.
     fileprivate static let kindsOfDeadLetters: QueryFragment = {
         func compare(_ column: Int, _ symbol: String, _ text: String) -> Expression {
             .call(
@@ -76,7 +77,7 @@ extension ViewHold {
 }
 
 extension ViewRead {
-    /// For a read of an earlier epoch.
+    /// Checks a read of an earlier epoch.
     ///
     /// - Throws: `refused` if dead letters held one of the relations at that epoch.
     func refuseIfHeld(_ relations: [RelationID], _ catalog: CatalogState) throws(CoordinationError) {

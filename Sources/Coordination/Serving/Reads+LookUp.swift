@@ -11,10 +11,10 @@ package struct FoundRow: Sendable {
 }
 
 extension NodeRuntime {
-    /// Asks only the worker that owns the key, so it works while other nodes are down.
+    /// Looks up one row by asking only the worker that owns the key, so this works while other nodes are down.
     ///
-    /// Returns nil if there is anything to wait for or to explain. Then ask the same as a query. Without `rights`, the node
-    /// asks for no log-in.
+    /// Returns nil if the read would have to wait or to explain an error. The caller then runs an ordinary query.
+    /// `rights` is nil on a node that asks for no log-in.
     package func find(_ lookUp: LookUp, after: Frontier, rights: Rights?) async -> FoundRow? {
         await reads.find(lookUp, after: after, rights)
     }

@@ -4,9 +4,9 @@ internal import Dataflow
 internal import Log
 internal import Reading
 
-/// Queries of tables. One with a key is in shards, and one without is scanned in the log.
+/// Reads tables for queries. A table with a key is kept in shards, and a table without a key is scanned in the log.
 extension Reads {
-    /// Nothing computes the records of a virtual topic before they are needed.
+    /// Refuses to read a virtual topic that no view or sink has read yet, because nothing has computed its records.
     func checkIsRead(_ id: RelationID, _ frontier: Frontier) throws(CoordinationError) {
         guard let schema: TableSchema = control.state.catalog[id]?.schema,
             let topic: ControlState.Topic = control.state.topics[schema.topic], !control.state.isRead(topic),
@@ -62,7 +62,8 @@ extension Reads {
             }
             if first < end { wanted[partition.partition] = first..<end }
         }
-        // Only then can a scan begin in the middle of a partition, or several threads share one.
+        // The offsets of late records are needed only if the scan begins in the middle of a partition, or if a
+        // partition is long enough for several threads to share it.
         let needsRefused: Bool =
             table.schema.mayHaveLateRecords
             && wanted.contains { $0.value.lowerBound > starts[$0.key] ?? 0 || $0.value.count > Self.longPartition }
@@ -78,7 +79,7 @@ extension Reads {
         }
     }
 
-    /// A partition with more records is worth a look at the dead letters.
+    /// For a partition with more records than this, it pays to read the dead letters so that the scan can be divided.
     private static let longPartition: Int = 1 << 16
 
     private func offset(_ partition: TopicPartition, _ time: Int64) async throws(CoordinationError) -> Int64 {
@@ -99,13 +100,13 @@ extension Reads {
         return low..<max(low, number(range?.high) { !$0 } ?? .max)
     }
 
-    /// A table may have so many dead letters for a scan to begin in the middle of a partition.
+    /// The most dead letters that a table may have for a scan to begin in the middle of a partition.
     private static let refusedMax: Int = 1 << 16
 
     /// The offsets of a table's dead letters, by partition. They tell which records were late without a look at earlier
     /// records. nil if there are too many, or if they cannot be read.
     private func refusedOffsets(of id: RelationID) async -> [Int: Set<Int64>]? {
-        // The newest epoch has those of all earlier ones.
+        // The newest epoch has the dead letters of all earlier epochs.
         guard let serving: Serving = served.serving else { return nil }
         let epoch: Epoch = serving.epoch
         served.pin(epoch)

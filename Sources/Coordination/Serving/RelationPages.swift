@@ -2,8 +2,11 @@ internal import Actors
 package import Dataflow
 internal import Log
 
-/// The results of a query's fragment over a view or a table with a key, if they exceed memory. It reads them a range of
-/// vnodes at a time, and keeps their epoch readable until the last one.
+/// Reads the results of a query's fragment page by page, when they are too large for memory. The relation is a view or
+/// a table with a key.
+///
+/// Each page is a range of vnodes, whose width adapts to the size of the previous page. The epoch stays pinned until
+/// the last page is read or this object is released, so all pages are of the same epoch.
 @NodeActor package final class RelationPages: RowPages {
     private let relation: Relation
     private let fragment: QueryFragment

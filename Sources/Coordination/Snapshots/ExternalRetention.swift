@@ -3,8 +3,10 @@ internal import Cluster
 internal import Dataflow
 internal import Log
 
-/// The retention of an ``ExpiringTopic``. Its keeper asks nobody. So a snapshot covers records long before they go, and the control log
-/// learns afterwards that they are gone.
+/// Follows the retention of an ``ExpiringTopic``, whose records another system deletes without asking.
+///
+/// For each such topic, a job on the driver makes sure that a snapshot covers the records long before they expire, and
+/// reports a problem if none does. After the records are gone, the job records the trim in the control log.
 @NodeActor final class ExternalRetention {
     private let context: NodeContext
     private let control: ControlLog
@@ -49,7 +51,7 @@ internal import Log
             else { return .on(.catalog) }
             let expiry: TopicExpiry
             do { expiry = try await outside.expiry() } catch {
-                // The source's status tells of an outage.
+                // The source's status already reports the outage.
                 return .after(pauseMax)
             }
             if let topic: ControlState.Topic = retention.state.topic(inFrontiers: name) {
@@ -59,7 +61,7 @@ internal import Log
         }
     }
 
-    /// Before relations are built: notes what has gone since the last look, so that they begin behind it.
+    /// Records which records have expired since the last check, so that the new relations begin after them.
     func noteExpiry(under new: [Deployment]) async {
         guard state.orderedTopics.contains(where: { $0.plan.origin.outside != nil }) else { return }
         let tables: [TableSchema] =
@@ -67,7 +69,7 @@ internal import Log
         for case let topic? in Set(tables.map(\.topic)).map({ state.topics[$0] }) {
             guard let outside = topic.plan.origin.outside as? any ExpiringTopic else { continue }
             do { try await follow(outside.expiry(), of: topic) } catch {
-                // The job tells why.
+                // The expiry job reports the error.
                 continue
             }
         }
@@ -83,7 +85,8 @@ internal import Log
         let gone: Frontier = frontier(expiry.gone)
         let aging: Frontier = frontier(expiry.aging).merging(gone)
         guard !aging.offsets.isEmpty else { return }
-        // Tables without keys keep nothing. A view that has failed must not hold up the others.
+        // Only relations with state need a snapshot, and tables without a key have none. A view that has failed must
+        // not hold up the others.
         let all: [RelationID] = topic.tables.map(\.schema.id) + state.readers(ofTopic: topic.plan.name)
         let keepers: [Relation] = all.compactMap { state.catalog[$0] }.filter {
             $0.schema?.primaryKey.isEmpty != true
@@ -106,7 +109,7 @@ internal import Log
             do { _ = try await snapshots.make() } catch { reason = error.message }
         }
         if !gone.offsets.isEmpty, covers(state.snapshots.last, gone) {
-            // No start could go on from these.
+            // A recovery from these snapshots would need records that are gone.
             for old in state.snapshots where !covers(old, gone) { try await snapshots.delete(old.epoch) }
             var record = ControlRecord.Trim(below: gone, author: membership.own?.incarnation)
             record.time = WallClock.microseconds

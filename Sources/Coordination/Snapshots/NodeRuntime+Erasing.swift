@@ -3,11 +3,12 @@ package import Dataflow
 package import Log
 internal import Reading
 
-/// The steps of an erasure. Each can be repeated, so one that was cut short runs again.
+/// The steps of an erasure, which removes records from the log, the archive and the snapshots. Each step can be
+/// repeated, so an erasure that was interrupted simply runs again.
 extension NodeRuntime {
-    /// Refuses if the table's records cannot be erased now.
+    /// Throws `refused` if the table's records cannot be erased now.
     ///
-    /// - Parameter rebuilds: whether its readers must be built again, and may lose nothing by that.
+    /// - Parameter rebuilds: whether the table's readers must be built again without losing other rows.
     package func checkErasable(_ table: Relation, rebuilds: Bool) throws(CoordinationError) {
         let state: ControlState = control.state
         func refuse(_ reason: String) -> CoordinationError {
@@ -22,7 +23,7 @@ extension NodeRuntime {
         }
         for id in state.catalog.ordered.map(\.id)
         where state.catalog[id]?.hasShards == true && !state.catalog.isInOpenRelease(id) {
-            // Its last state is in old snapshots, and these have to go.
+            // A suspended relation's last state is in old snapshots, which the erasure has to delete.
             if let reason: String = state.suspension(of: id) { throw refuse(reason) }
         }
         let readers: [RelationID] = state.readers(ofTopic: topic.plan.name).filter { !state.catalog.standsBy($0) }
@@ -44,7 +45,7 @@ extension NodeRuntime {
         return Frontier(try await context.bounds(control.state.topics[table.topic]?.partitions ?? []).mapValues(\.end))
     }
 
-    /// Waits until an epoch covers them.
+    /// Waits until an epoch covers all records that the table has now.
     package func catchUp(with table: TableSchema) async throws(CoordinationError) {
         guard await served.gate.wait(for: try await end(of: table), atMost: context.configuration.changeLimit) else {
             throw CoordinationError(
@@ -61,7 +62,7 @@ extension NodeRuntime {
             .sorted()
     }
 
-    /// Passes on all records that the log has of a table.
+    /// Calls `body` with all records that the log has of a table.
     package nonisolated func forEachBatch(of table: TableSchema, _ body: (RecordBatch, _ partition: Int) throws -> Void)
         async throws
     {
@@ -79,7 +80,7 @@ extension NodeRuntime {
         await held.release()
     }
 
-    /// The same for a topic, unless a table reads it.
+    /// Calls `body` with all records of a topic, unless a table reads the topic.
     package nonisolated func forEachBatch(
         ofUnread name: String, _ body: (RecordBatch, _ partition: Int) throws -> Void
     ) async throws {
@@ -93,7 +94,7 @@ extension NodeRuntime {
         }
     }
 
-    /// Passes on the stored batches that have some records of a topic.
+    /// Calls `body` with each stored batch that contains some of these records.
     package nonisolated func forEachBatch(
         of topic: String, at records: OffsetSet, _ body: (RecordBatch, _ partition: Int) async throws -> Void
     ) async throws {
@@ -123,7 +124,7 @@ extension NodeRuntime {
         }
     }
 
-    /// Appends tombstones to the partitions of their rows, also if a connector writes the topic. Returns where they are.
+    /// Appends tombstones to the partitions of their rows, even if a connector writes the topic. Returns their offsets.
     package func append(tombstones: [Int: RecordSet], named name: String, to topic: String) async throws -> OffsetSet {
         let all: [PartitionAppend] = tombstones.sorted { $0.key < $1.key }.map {
             PartitionAppend(partition: TopicPartition(topic, $0.key), records: $0.value)
@@ -138,7 +139,7 @@ extension NodeRuntime {
         return try await appends.append(all, idempotency: stored).offsets(of: all)
     }
 
-    /// Where the tombstones of this name are. nil if they were not appended.
+    /// Returns the offsets of the tombstones that were appended under this name, or nil if there were none.
     package func tombstones(named name: String, in topic: String) async throws -> OffsetSet? {
         guard let stored: IdempotentAnswer = try await context.log.storedAnswer(topic: topic, key: name) else {
             return nil
@@ -152,8 +153,8 @@ extension NodeRuntime {
         return OffsetSet(ranges)
     }
 
-    /// Removes the texts of those of a sink's dead letters that `isErased` picks by their text. Their codes stay. Returns
-    /// false if the log cannot do that.
+    /// Erases the text of each dead letter of a sink for which `isErased` returns true. The error codes stay. Returns
+    /// false if the log cannot overwrite records.
     package nonisolated func eraseDeadLetters(of sink: SinkDefinition, where isErased: (String) -> Bool) async throws
         -> Bool
     {
@@ -175,8 +176,8 @@ extension NodeRuntime {
         return true
     }
 
-    /// Passes on each record of the history of definitions, also those of changes that have failed. What `edit` changes is
-    /// overwritten, if the log can do that.
+    /// Calls `edit` with each record of the history of definitions, including those of failed changes. Edited records
+    /// are overwritten, if the log can do that.
     package nonisolated func editHistory(_ edit: (inout HistoryRecord) -> Void) async throws {
         let partition: TopicPartition = SystemTopic.history
         guard try await context.log.topics().contains(where: { $0.name == partition.topic }),
@@ -197,7 +198,8 @@ extension NodeRuntime {
         }
     }
 
-    /// Returns when the changes that were decided have taken effect, if there are snapshots.
+    /// Waits until the changes that were decided have taken effect, by making a snapshot. Without a snapshot store,
+    /// this returns at once.
     package func settleChanges() async throws(CoordinationError) {
         if snapshots.store != nil { _ = try await makeSnapshot() }
     }
@@ -208,7 +210,7 @@ extension NodeRuntime {
     /// Makes a whole snapshot, and deletes all that have state from before now. Returns whether their files are gone.
     package func replaceSnapshots() async throws(CoordinationError) -> Bool {
         guard let store: SnapshotStore = snapshots.store else { return true }
-        // A change that was just decided has taken effect with this one.
+        // Once this snapshot is made, a change that was just decided has taken effect.
         let last: Epoch = try await makeSnapshot()
         func isOld(_ snapshot: SnapshotManifest) -> Bool {
             snapshot.files.contains { $0 <= last } || snapshot.cold != nil && snapshot.coldSince ?? last <= last
@@ -222,7 +224,7 @@ extension NodeRuntime {
         while let old: SnapshotManifest = control.state.snapshots.first(where: isOld) {
             try await snapshots.delete(old.epoch)
         }
-        // It is the second copy, and whoever writes it deletes the files that are left.
+        // This snapshot gives a second copy of the state, and its writer deletes the old files that are left.
         _ = try await makeSnapshot()
         do throws(SnapshotError) {
             let held: Bool = await readers.allOrNone().contains { $0.isAll || !$0.files.isEmpty }
@@ -235,13 +237,14 @@ extension NodeRuntime {
     /// Whether the log can overwrite records.
     package var canOverwrite: Bool { context.stored is EmbeddedLog }
 
-    /// Overwrites records in the log, if that can do it, and in the archive.
+    /// Overwrites records in the archive, and in the log if the log supports that.
     package nonisolated func overwrite(_ erased: OffsetSet, of topic: String, readBy table: TableSchema?) async throws {
         try await overwriteInLog(erased, of: topic, readBy: table)
         try await retention.archiver.erase(erased, of: topic, emptiesLog: await erasesByArchiving(topic))
     }
 
-    /// Kafka can only delete a topic's first records. With an archive, that loses nothing.
+    /// Whether records are erased by first moving the topic to its archive. Kafka can only delete a topic's first
+    /// records, and with an archive that loses nothing.
     package func erasesByArchiving(_ topic: String) async -> Bool {
         guard !canOverwrite, control.state.archivingTable(of: topic)?.schema.isArchived == true else { return false }
         return await reasonToKeep(topic: topic) == nil
@@ -289,14 +292,14 @@ extension RecordBatch {
 }
 
 extension SnapshotHolds {
-    /// If they cannot be read, somebody may hold everything.
+    /// Returns all holds. If the holds cannot be read, this assumes one hold on everything.
     fileprivate func allOrNone() async -> [SnapshotHold] {
         do throws(CoordinationError) { return try await all() } catch { return [SnapshotHold(reader: "", isAll: true)] }
     }
 }
 
 extension TableSchema {
-    /// The topic that its first rows were copied from.
+    /// The topic from which the table's first rows were copied.
     package var formerTopic: String? { amendments?.first { $0.kind == .copy }?.topic }
 
     package var erased: OffsetSet { OffsetSet(joining: (amendments ?? []).filter { $0.kind == .erase }.map(\.void)) }

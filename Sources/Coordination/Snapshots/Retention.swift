@@ -4,9 +4,14 @@ internal import Dataflow
 internal import Log
 internal import Logging
 
-/// Deletes records: those that are older than their table's retention, and those that an operator names.
+/// Deletes records that are older than their table's retention, and records that an administrator trims.
 ///
-/// If a table reads them, they are deleted only after the control log has accepted a `trim` record.
+/// The driver runs one job for each topic with a retention (``orders``). Views were computed from the old records, so
+/// those records may go only when no recovery needs them: all kept snapshots must cover them. The job therefore makes
+/// new snapshots, and deletes old ones, to let the retention advance.
+///
+/// Records that a table reads are deleted only after the control log has accepted a `trim` record, and never while a
+/// reader holds them (``SnapshotHolds``).
 @NodeActor final class Retention {
     private let context: NodeContext
     private let control: ControlLog
@@ -44,12 +49,12 @@ internal import Logging
 
     private var kept: Int { context.configuration.snapshots?.kept ?? SnapshotSettings.keptDefault }
 
-    /// Microseconds between two looks at a topic: a tenth of its retention, from a second to ten minutes.
+    /// The microseconds between two checks of a topic: a tenth of its retention, but from a second to ten minutes.
     private static func interval(_ retention: Int64) -> Int64 { min(max(retention / 10, 1_000_000), 600_000_000) }
 
     nonisolated static let job: String = "retention"
 
-    /// For the node that drives the epochs.
+    /// The retention jobs, which only the driver runs.
     var orders: [JobOrder] {
         limited(state) { state in
             state.orderedTopics.filter { $0.retention != nil }.map { topic in
@@ -60,7 +65,7 @@ internal import Logging
         }
     }
 
-    /// Another retention makes it a new job, which is due at once.
+    /// The key of a topic's job. It includes the retention, so that a changed retention starts a new job at once.
     private nonisolated static func key(_ topic: ControlState.Topic) -> String {
         "\(topic.plan.name) \(topic.retention ?? 0)"
     }
@@ -102,7 +107,7 @@ internal import Logging
         _ = try await snapshots.make()
     }
 
-    /// The topic's tables and all that read them.
+    /// The topic's tables, and all relations that read them.
     private func relations(of topic: ControlState.Topic) -> [Relation] {
         (topic.tables.map(\.schema.id) + state.readers(ofTopic: topic.plan.name)).compactMap { state.catalog[$0] }
     }
@@ -128,8 +133,8 @@ internal import Logging
         return nil
     }
 
-    /// A start from a snapshot that lacks one of the relations would need all records. So such snapshots go, even daily
-    /// ones, once the newest ones have all relations.
+    /// Deletes the snapshots that lack one of the relations, even daily ones, once the newest snapshots have all
+    /// relations. A recovery from such a snapshot would need all records.
     private func replaceSnapshots(lacking relations: [Relation]) async throws(CoordinationError) {
         func lacks(_ snapshot: SnapshotManifest) -> Bool { !relations.allSatisfy(snapshot.keeps) }
         for _ in 0..<kept where state.snapshots.suffix(kept).contains(where: lacks) {
@@ -144,7 +149,8 @@ internal import Logging
         let old = state.snapshots.dropLast(kept).filter(lacks)
         guard !old.isEmpty, let newest = state.snapshots.last else { return }
         if let reason = old.compactMap({ reasonToKeep($0) }).first { throw CoordinationError(.refused, reason) }
-        // The newest ones share files, so one damaged file would leave none. The check has such a snapshot replaced.
+        // The newest snapshots share files, so one damaged file would leave no usable snapshot. So they are verified
+        // before the old ones go, and a damaged one is replaced.
         _ = try await checks.verify(newest.epoch, replays: false)
         for snapshot in old where state.snapshots.contains(snapshot) { try await snapshots.delete(snapshot.epoch) }
     }
@@ -153,7 +159,7 @@ internal import Logging
         "expectation \"\(rule.name)\" needs them for the views that it holds; correct its violations, or drop it"
     }
 
-    /// Why an old snapshot does not give way to a retention. nil if it does.
+    /// Why an old snapshot must stay although it holds up a retention, or nil if it may be deleted.
     private func reasonToKeep(_ snapshot: SnapshotManifest) -> String? {
         let subject = "the snapshot of epoch \(snapshot.epoch) needs them"
         if let newest = state.snapshots.last, let relation = state.lastCopies(beside: newest)[snapshot.epoch] {
@@ -174,14 +180,14 @@ internal import Logging
             return "the release that has shortened it can still be rolled back; FINISH RELEASE ends that"
         }
         if let reason = obstacle(of: topic) { return reason }
-        // Each look makes one snapshot, until the oldest one covers the records.
+        // Some delay is normal: each check makes one snapshot, until the oldest snapshot covers the records.
         guard age - retention > Int64(kept + 2) * (Self.interval(retention) + 1_000_000) else { return nil }
         if let problem = context.jobs.problem(of: Self.job, Self.key(topic)) { return problem }
         return served.isReady ? "not all kept snapshots cover them yet" : served.catchingUp.message
     }
 
-    /// The same as ``trim(_:below:)``, but it waits a few seconds for readers. Other nodes learn a moment later that
-    /// one is done.
+    /// Trims like ``trim(_:below:)``, but waits a few seconds for readers that hold the records. Other nodes learn only
+    /// a moment later that a reader is done.
     func trimAfterReaders(_ topic: String, below: [TopicPartition: Int64]) async throws(CoordinationError) {
         let deadline = ContinuousClock.now + context.configuration.holdTime / 20
         while true {
@@ -234,20 +240,22 @@ internal import Logging
         }
     }
 
-    /// Has the control log allow it, and keep what later readers must know of the records.
+    /// Records a trim in the control log, with the event times that later readers must know of the deleted records.
     private func decide(_ name: String, _ wanted: Frontier) async throws(CoordinationError) {
         guard let topic = state.topics[name], wanted.partitions.allSatisfy(topic.partitions.contains) else { return }
         let bounds = try await context.bounds(wanted.partitions)
         var below = Frontier()
         for (partition, bounds) in bounds {
-            // Tables without readers read on from there, which must not be behind the end.
+            // A table without readers continues at the trimmed offset, which therefore must not be beyond the
+            // partition's end.
             let end = min(wanted[partition], state.readers(ofTopic: name).isEmpty ? bounds.end : .max)
             if end > topic.trimmed[partition.partition] ?? 0 { below[partition] = end }
         }
         guard !below.offsets.isEmpty else { return }
-        // Somebody may be reading them for a replay.
+        // Until the node is ready, a replay may be reading the records.
         guard served.isReady else { throw served.catchingUp }
-        // These keep their rows even if nothing reads them. The fold asks only for readers, and its rules never change.
+        // Tables with a key and a retention keep their rows even if nothing reads them. They are checked here, because
+        // the control state checks only readers, and its rules can never change.
         let keyed = topic.tables.map(\.schema).filter { !$0.primaryKey.isEmpty && $0.retention != nil }.map(\.id)
         for (partition, end) in below.offsets {
             guard let reason = state.need(of: partition, below: end, by: keyed) else { continue }

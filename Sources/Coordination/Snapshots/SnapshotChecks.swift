@@ -3,24 +3,26 @@ internal import Dataflow
 package import Log
 internal import Logging
 
-/// What a snapshot's files have, all of which were read.
+/// The result of verifying a snapshot: the totals of its files, all of which were read.
 package struct SnapshotCheck: Sendable, Hashable, Codable {
     package var epoch: Epoch
     package var files: Int
     package var rows: Int
     package var bytes: Int
-    /// Views whose rows were compared with those of a replay. nil if none were to be.
+    /// How many views were compared with a replay, or nil if no comparison was asked for.
     package var views: Int?
 }
 
-/// Finds out whether snapshots are sound, and has the driver replace a damaged one.
+/// Verifies snapshots by reading their files, for administrators and before older snapshots are deleted. If the newest
+/// snapshot depends on a damaged one, the driver is asked to replace it.
 @NodeActor final class SnapshotChecks {
     private let context: NodeContext
     private let control: ControlLog
     private let snapshots: Snapshots
     private let replays: Replays
     private let changes: CatalogChanges
-    /// A snapshot is being compared with the log. That takes as much memory as the pipeline.
+    /// Whether a snapshot is being compared with the log. Only one comparison runs at a time, because it takes as much
+    /// memory as the pipeline.
     private var isReplaying = false
 
     nonisolated init(

@@ -1,7 +1,7 @@
 internal import Actors
 internal import Log
 
-/// What a ``SnapshotArchive`` says of itself. This is a stored format.
+/// The header of a ``SnapshotArchive``, which says which snapshot of which log it contains. This is a stored format.
 struct SnapshotLabel: Codable {
     /// The log's identity.
     var log: String
@@ -12,7 +12,8 @@ struct SnapshotLabel: Codable {
     /// identity, but may have other records at the same offsets.
     var times: [String: Int64]
 
-    /// Whether it names only files in the store, and has no numbers that no node writes.
+    /// Whether the label is safe to import: it names only files inside the store, and its numbers are in the ranges
+    /// that nodes write.
     var isValid: Bool {
         Self.isValid(manifest)
             && manifest.files.count <= 64 && sizes.count == manifest.allFiles.count
@@ -28,7 +29,8 @@ struct SnapshotLabel: Codable {
     }
 }
 
-/// A snapshot on its way out, as one file.
+/// A running export of a snapshot as one file. Send `head` first, and then the results of ``next()``. The snapshot's
+/// files are held as long as this value exists.
 package struct SnapshotExport: Sendable {
     /// The file's first chunk.
     package let head: [UInt8]
@@ -37,11 +39,11 @@ package struct SnapshotExport: Sendable {
     fileprivate let files: OutgoingFiles
     fileprivate let hold: ExportHold
 
-    /// The next chunk after the first. nil at the end.
+    /// Returns the next chunk after `head`, or nil at the end.
     package func next() async throws -> [UInt8]? { try await files.next() }
 }
 
-/// Holds a snapshot as long as anybody has its export.
+/// Holds a snapshot until the last copy of its export is released.
 private final class ExportHold: Sendable {
     let held: Snapshots.Held
 
@@ -51,6 +53,8 @@ private final class ExportHold: Sendable {
 }
 
 extension Snapshots {
+    /// Begins to export a snapshot.
+    ///
     /// - Throws: ``CoordinationError`` that names the first file that is missing or damaged.
     func export(_ epoch: Epoch) async throws(CoordinationError) -> SnapshotExport {
         await control.readUpdates()

@@ -3,15 +3,15 @@ internal import Cluster
 internal import Log
 internal import Logging
 
-/// What a reader needs until it is done. This is a stored format.
+/// The snapshot files and the records that one reader needs until it is done. This is a stored format.
 struct SnapshotHold: Hashable, Sendable, Codable {
-    /// Who it is, for messages: "a query".
+    /// A description of the reader for messages, such as "a query".
     var reader: String
-    /// Files of snapshots.
+    /// The snapshot files that the reader needs.
     var files: [String] = []
-    /// By topic and partition, the offset from which it needs the records.
+    /// By topic and partition, the offset from which the reader needs the records.
     var records: [String: [Int: Int64]] = [:]
-    /// Whether it needs all files and all records.
+    /// Whether the reader needs all files and all records.
     var isAll = false
 
     /// The partition's records may be deleted below this offset.
@@ -20,18 +20,22 @@ struct SnapshotHold: Hashable, Sendable, Codable {
     }
 }
 
-/// Keeps snapshots' files and records from being deleted while any process reads them.
+/// Keeps snapshot files and records from being deleted while any process reads them.
 ///
-/// A reader writes its hold to the log, and then checks in the control log that what it needs is still kept. Whoever
-/// deletes has the control log accept that first, and then reads the holds. So one of the two sees the other.
+/// A reader calls ``take(_:)``, which writes its hold to the log. It then checks in the control log that what it needs
+/// is still kept. A deleter works in the opposite order: the control log first accepts the deletion, and then the
+/// deleter reads the holds with ``all()``. So at least one of the two sees the other.
+///
+/// A hold in the log is renewed while it is needed and expires otherwise, so a crashed reader blocks deletion only for
+/// a while.
 @NodeActor final class SnapshotHolds {
     private let context: NodeContext
     private let control: ControlLog
-    /// This process's holds. Equal ones are one, so that many short queries write little.
+    /// This process's holds. Equal holds share one entry, so that many short queries write little.
     private var own: [SnapshotHold: LocalHold] = [:]
     /// The holds in the log, by id.
     private var logged: [String: (hold: SnapshotHold, offset: Int64, read: Instant)] = [:]
-    /// Begins the ids of this process's holds.
+    /// The prefix of the ids of this process's holds.
     private let prefix = String(UInt64.random(in: .min ... .max), radix: 36) + "-"
     private var made = 0
     private var hasTopic = false
@@ -42,15 +46,15 @@ struct SnapshotHold: Hashable, Sendable, Codable {
     private struct LocalHold {
         let id: String
         var readers = 0
-        /// Whether other processes must know it.
+        /// Whether the hold is written to the log for other processes.
         var isShared = false
-        /// When it was last written to the log.
+        /// When the hold was last written to the log.
         var written: Instant?
     }
 
     private struct Record: Codable {
         var id: String
-        /// nil if it has ended.
+        /// The hold, or nil if this record ends it.
         var hold: SnapshotHold?
     }
 
@@ -59,17 +63,17 @@ struct SnapshotHold: Hashable, Sendable, Codable {
         self.control = control
     }
 
-    /// In microseconds. A hold that is not written again for so long is of a process that has ended. Each node measures
-    /// that itself, so no clocks must agree.
+    /// A hold that is not renewed for this many microseconds belongs to a process that has ended. Each node measures
+    /// that time itself, so clocks need not agree.
     private var lifetime: Int64 { Int64(context.configuration.holdTime / .microseconds(1)) }
 
     // MARK: Readers
 
-    /// From now on, nothing of it is deleted that ``ControlLog/state`` still has when this returns. Call
-    /// ``release(_:)`` later.
+    /// Takes a hold. Whatever the hold names, and ``ControlLog/state`` still has when this returns, is safe from
+    /// deletion until ``release(_:)``.
     func take(_ hold: SnapshotHold) async {
         add(hold)
-        // A single node is the only one that deletes.
+        // A single node is the only one that deletes, so it need not write the hold to the log.
         guard context.cluster != nil else { return }
         if isDue(hold) { await write(hold) }
         await control.readUpdates()
@@ -125,7 +129,7 @@ struct SnapshotHold: Hashable, Sendable, Codable {
             if entry.readers == 0 {
                 own[hold] = nil
                 guard await append(Record(id: entry.id)) else { continue }
-                // That keeps the topic short, even if nothing is ever deleted.
+                // Reading also trims ended holds, which keeps the topic short even if nothing is ever deleted.
                 do throws(CoordinationError) { try await readOn() } catch { continue }
             } else if isDue(hold) {
                 await write(hold)
@@ -133,7 +137,8 @@ struct SnapshotHold: Hashable, Sendable, Codable {
         }
     }
 
-    /// A reader goes on without it if the log takes nothing, as on a full disk. It is tried again each second.
+    /// Writes a hold to the log, and returns whether that worked. If not, as on a full disk, the reader goes on, and
+    /// the renewal tries again each second.
     private func append(_ record: Record) async -> Bool {
         do throws(CoordinationError) {
             if !hasTopic {
@@ -152,7 +157,7 @@ struct SnapshotHold: Hashable, Sendable, Codable {
 
     // MARK: Whoever deletes
 
-    /// The holds of all processes. Ask after the control log has accepted the deletion.
+    /// Returns the holds of all processes. Call this after the control log has accepted the deletion.
     func all() async throws(CoordinationError) -> [SnapshotHold] {
         try await readOn()
         return own.filter { $0.value.readers > 0 }.keys + logged.filter { !$0.key.hasPrefix(prefix) }.map(\.value.hold)

@@ -1,9 +1,10 @@
 internal import Actors
 package import Log
 
-/// Takes an exported snapshot chunk by chunk. Nothing changes until all of it is checked.
+/// Imports one exported snapshot. Pass the export's bytes to ``add(_:)`` in order, and then call ``finish()``.
 ///
-/// The node need not run. So this also helps a log on which no node can start.
+/// Nothing changes until the whole export has been checked, including that it was made from this log's records. The
+/// node need not be running, so an import can also repair a log on which no node can start.
 @NodeActor package final class SnapshotImport {
     package struct Outcome: Sendable, Codable {
         package var epoch: Epoch
@@ -15,7 +16,7 @@ package import Log
     private let control: ControlLog
     private let served: Served
     private let snapshots: Snapshots
-    /// The first bytes, until they have the label.
+    /// The export's first bytes, which are collected until they contain the whole label.
     private var head: [UInt8] = []
     private var begun: (manifest: SnapshotManifest, files: IncomingFiles)?
     /// How many bytes of files are still to come.
@@ -90,7 +91,7 @@ package import Log
                 "\(name) is of another log, \(label.log.prefix(40)), and this is log \(identity); import it into its own log, or a backup of that"
             )
         }
-        // A writer of its own shuts out no node.
+        // The import uses a writer with a name of its own, so that it does not fence a running node's writer.
         if served.phase == .idle { try await control.open(as: "import") }
         try await control.readOn()
         let remedy = "if the log was restored from a backup, import a snapshot from before that backup"
@@ -111,14 +112,14 @@ package import Log
         CoordinationError(.refused, "this is no intact export of a snapshot: \(reason); use another copy")
     }
 
-    /// For work that fails because of what was sent.
+    /// Runs `body`, and reports its failure as damage in the export.
     private func reading<Value: Sendable>(
         _ body: @NodeActor () async throws(SnapshotError) -> Value
     ) async throws(CoordinationError) -> Value {
         do throws(SnapshotError) { return try await body() } catch { throw Self.damage(error.message) }
     }
 
-    /// For work that fails because of the store.
+    /// Runs `body`, and reports its failure as a failure of the snapshot store.
     private func storing<Value: Sendable>(
         _ body: @NodeActor () async throws(SnapshotError) -> Value
     ) async throws(CoordinationError) -> Value {

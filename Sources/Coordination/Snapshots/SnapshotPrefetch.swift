@@ -3,7 +3,8 @@ internal import Cluster
 internal import Log
 internal import Logging
 
-/// Fetches the parts of each new snapshot that this node would need if any one other node failed.
+/// Shortens recoveries when snapshots are in a bucket. After each new snapshot, ``run()`` downloads the parts that this
+/// node would need if any one other node failed.
 @NodeActor struct SnapshotPrefetch {
     let context: NodeContext
     let control: ControlLog
@@ -19,11 +20,12 @@ internal import Logging
         let nodes: [NodeID]
     }
 
-    /// After a change of the nodes, it waits so long, or for the next snapshot. A node that has failed is often back by then.
+    /// After a change of the nodes, the download waits this long, or for the next snapshot. A failed node is often back
+    /// by then.
     private static let settleTime: Duration = .seconds(30)
     private static let retryPause: Duration = .seconds(10)
 
-    /// nil during a recovery or a move, which come first.
+    /// What to download now. This is nil during a recovery or a move, which take priority.
     private var need: Need? {
         let cluster: ClusterState = control.state.cluster
         guard let assignment: Assignment = cluster.assignment, cluster.move == nil,

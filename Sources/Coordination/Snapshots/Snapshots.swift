@@ -4,14 +4,14 @@ internal import Dataflow
 package import Log
 internal import Logging
 
-/// A snapshot as operators see it.
+/// One snapshot, as it is listed for administrators.
 package struct SnapshotLine: Sendable, Hashable, Codable {
     package var epoch: Epoch
-    /// As a token.
+    /// The input that the snapshot covers, as a frontier's token.
     package var frontier: String
-    /// Microseconds since 1970.
+    /// When the snapshot was made, in microseconds since 1970.
     package var time: Int64
-    /// What was written for it. Only a whole one needs no others' files.
+    /// The bytes that were written for this snapshot. Unless it is whole, it also needs the files of earlier snapshots.
     package var bytes: Int
     package var isWhole: Bool
     package var files: Int
@@ -32,9 +32,15 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
     }
 }
 
-/// Writes snapshots, finds the one that a generation begins with, and deletes those that are no longer kept.
+/// Writes snapshots, finds the snapshot that a generation begins with, and deletes snapshots that are no longer kept.
 ///
-/// ``EpochDriver`` decides when one is made. It counts once its manifest was read back from the control log.
+/// A snapshot saves the state of all operators at one epoch, so that a recovery need not replay the whole log, and so
+/// that old records can be deleted. The ``EpochDriver`` decides when to make one, and ``make()`` requests one. The
+/// workers write their files first, and then the driver appends a manifest to the control log.
+///
+/// A snapshot exists only once its manifest has been read back from the control log, so a half-written snapshot is
+/// never used. Files are deleted only when no kept snapshot names them and no reader holds them (``SnapshotHolds``). If
+/// the newest snapshot cannot be used, a generation begins with an older one.
 @NodeActor final class Snapshots {
     let context: NodeContext
     let control: ControlLog
@@ -42,11 +48,11 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
     private let generation: CurrentGeneration
     private let served: Served
     private let holds: SnapshotHolds
-    /// nil if this node has no folder for snapshots.
+    /// The store of the snapshots' files, or nil if this node has no folder for snapshots.
     nonisolated let store: SnapshotStore?
-    /// What the files of this node's present generation begin with, and the number of its writer of epochs.
+    /// The prefix of the names of the files that this generation writes, and the term of its writer of epochs.
     private var run: (name: String, term: Term) = ("", 0)
-    /// Snapshots that could not be read. Another process may be able to, and an import mends them.
+    /// The snapshots that this process could not read. Another process may succeed, and an import repairs them.
     private var unreadable: Set<SnapshotManifest> = []
     /// What was wrong with kept snapshots when this node last read their files.
     private var damage: [SnapshotManifest: String] = [:]
@@ -54,7 +60,7 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
     /// The last snapshot that this generation tried, if it could not be written.
     private(set) var unwritten: (epoch: Epoch, reason: String)?
     private var exceedsBudget: Bool = false
-    /// Operators that wait for a snapshot that begins after their request.
+    /// The callers that wait for a snapshot which begins after their request.
     private var waiters: [(after: Epoch, continuation: CheckedContinuation<Result<Epoch, CoordinationError>, Never>)] =
         []
 
@@ -76,7 +82,7 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
 
     // MARK: Starting
 
-    /// This node drives another generation.
+    /// Chooses a new prefix for files, because this node has begun to drive another generation.
     func beginRun(of term: Term) {
         run = ("\(term)-" + String(UInt64.random(in: .min ... .max), radix: 36), term)
         end(CoordinationError(.superseded, "the nodes have changed: ask again"))
@@ -103,7 +109,7 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
                     context.logger.log(
                         level: error.code == .refused ? .warning : .error, "a snapshot cannot be used",
                         metadata: ["epoch": "\(manifest.epoch)", "reason": "\(error.message)"])
-                    // It is the same with all others.
+                    // Without a store, no other snapshot can be used either.
                     if store == nil { break }
                 }
             }
@@ -139,7 +145,8 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
             isComplete: isComplete)
     }
 
-    /// With `waits`, an outage of a store that has worked ends the generation. A replay would take longer.
+    /// Reads a snapshot's description. With `waits`, an outage of a store that has worked before ends the generation,
+    /// so that the next one tries again. Falling back to a replay would take longer.
     func content(
         of manifest: SnapshotManifest, _ store: SnapshotStore, waits: Bool = false
     ) async throws(CoordinationError) -> SnapshotContent {
@@ -165,6 +172,8 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
         @NodeActor func release() { holds.release(hold) }
     }
 
+    /// Holds a snapshot's files for a reader.
+    ///
     /// - Parameter records: by topic and partition, the offset from which the reader needs records as well.
     /// - Throws: `relationUnknown` if the snapshot is no longer kept.
     func hold(_ epoch: Epoch, records: [String: [Int: Int64]] = [:], for reader: String) async throws(CoordinationError)
@@ -191,7 +200,7 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
             .refused, "this log is a test restore, so its snapshots are read-only; restore without --test")
     }
 
-    /// The store on another thread, so that no snapshot waits.
+    /// Returns a second store for the same place. It has its own thread, so that long reads do not delay new snapshots.
     func storeAside() throws(CoordinationError) -> SnapshotStore {
         let store = try ownStore()
         return SnapshotStore(folder: store.folder, bucket: store.bucket)
@@ -214,7 +223,8 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
 
     // MARK: Writing
 
-    /// Has all workers write what they put out, and the control log take the manifest. Returns how that went.
+    /// Makes all workers write their captured state, and appends the manifest to the control log. Returns the result as
+    /// an event for the driver.
     func save(_ draft: SnapshotManifest, _ content: SnapshotContent, _ part: Part) async -> EpochDriver.Event {
         let before = Set(state.snapshots.map(\.epoch) + draft.files.dropFirst().prefix(1))
         await context.log.lendRoom(toSnapshotsIn: store?.folder)
@@ -225,14 +235,15 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
             let record = ControlRecord.Snapshot(made: manifest, gone: gone, author: membership.own?.incarnation)
             _ = try await control.decide(.snapshot(record))
             unwritten = nil
-            // An older request is fulfilled, too.
+            // This snapshot also answers the requests that were made before it began.
             finish(manifest.epoch)
             await collect(upTo: manifest.term)
             return .saved(bytes: bytes, grown: grown)
         } catch {
             await context.log.lendRoom(toSnapshotsIn: nil)
             guard !Task.isCancelled else { return .saved(bytes: nil) }
-            // An operator has deleted one that it counted on. The next one is whole, and answers those who wait.
+            // If an administrator has deleted a snapshot that this one builds on, a whole snapshot follows and answers
+            // the waiting callers.
             await control.readUpdates()
             guard before.isSubset(of: state.snapshots.map(\.epoch)) else {
                 generation.requestSnapshot()
@@ -247,7 +258,7 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
         }
     }
 
-    /// The same for a backfill. nil if that fails.
+    /// Writes the checkpoint of a backfill. Returns nil if that fails.
     func save(_ draft: Checkpoint, _ content: SnapshotContent, of dataflow: DataflowID, _ part: Part) async
         -> Checkpoint?
     {
@@ -283,7 +294,7 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
         var missing: SnapshotPart?
         do throws(SnapshotError) {
             try await store.write(text, origin: origin, run: run.name, epoch: draft.epoch)
-            // Others may have written to another disk.
+            // Other nodes may have written to a disk that this node does not share.
             for part in written where try await !store.has(part) { missing = part }
             if manifest.files.count > 1 || !cold.isEmpty && missing == nil,
                 let lost = Set(manifest.allFiles).subtracting(try await store.names()).min()
@@ -304,8 +315,8 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
         return (manifest, hotBytes, written.reduce(0) { $0 + ($1.grown ?? 0) })
     }
 
-    /// Deletes files that no kept snapshot names and nobody holds. This generation writes none now. A later one may: its files stay, since
-    /// this node may be the last to learn of it.
+    /// Deletes the files up to `term` that no kept snapshot names and no reader holds. The files of later terms stay,
+    /// because a later generation may be writing them without this node knowing of it yet.
     private func collect(upTo term: Term) async {
         guard let store else { return }
         do {
@@ -320,7 +331,8 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
         }
     }
 
-    /// Those that are too old, and then those that exceed the budget.
+    /// Returns the snapshots to delete after `made`: those that are too old, and then those that exceed the disk
+    /// budget.
     private func expired(after made: SnapshotManifest) async -> [Epoch] {
         let settings: SnapshotSettings? = context.configuration.snapshots
         var sizes: [String: Int] = [:]
@@ -353,7 +365,8 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
 
     var isFailing: Bool { unwritten != nil }
 
-    /// The end of a generation cuts its snapshot short. That says nothing about the store.
+    /// Forgets a failure to write a snapshot when the generation ends. The end itself cuts a snapshot short, which says
+    /// nothing about the store.
     func forgetUnwritten() { unwritten = nil }
 
     /// Whether a start needs more than the newest snapshot can give.
@@ -369,7 +382,8 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
             throw CoordinationError(
                 .refused, "the node that drives the epochs has no folder for snapshots; start it with --snapshots")
         }
-        // The end of a generation answers those that wait. Nothing would answer a later one.
+        // The end of a generation fails the waiting callers. A caller that began to wait after that would never be
+        // resumed.
         guard generation.leads, generation.isAtWork, generation.progress.isCaughtUp else {
             throw served.catchingUp
         }
@@ -381,11 +395,11 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
         return try result.get()
     }
 
-    /// A stop waits no longer for its snapshot.
+    /// The longest time that a stopping node waits for its last snapshot.
     private static let lastLimit = Duration.seconds(5)
 
-    /// Before the node that drives the epochs stops: makes a snapshot unless the newest one covers everything. So whoever
-    /// goes on has nothing to replay.
+    /// Makes a snapshot before the driver stops, unless the newest snapshot covers everything. The next driver then has
+    /// nothing to replay.
     func makeLast() async {
         let epochs = generation.progress
         guard context.configuration.snapshots?.interval != nil, generation.leads, epochs.isCaughtUp,
@@ -397,7 +411,7 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
                     try await Task.sleep(for: Self.lastLimit)
                     await self.end(CoordinationError(.stopped, "it takes too long"))
                 } catch {
-                    // The snapshot is made, or cannot be.
+                    // The timer was cancelled, because the snapshot was made or has failed.
                 }
             }
             do throws(CoordinationError) {
@@ -415,7 +429,7 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
         for waiter in done { waiter.continuation.resume(returning: .success(epoch)) }
     }
 
-    /// Nobody makes the snapshots that are waited for.
+    /// Fails all callers that wait for a snapshot.
     func end(_ error: CoordinationError) {
         let waiting = waiters
         waiters = []
@@ -430,7 +444,7 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
             "there is no snapshot of epoch \(epoch)" + (known.isEmpty ? "" : "; there are those of \(known)"))
     }
 
-    /// A snapshot is no longer kept. Its files go, unless other snapshots or readers need them.
+    /// Deletes a snapshot. Its files are deleted too, unless other snapshots or readers need them.
     func delete(_ epoch: Epoch) async throws(CoordinationError) {
         try checkWritable()
         let manifest = try manifest(of: epoch)
@@ -447,17 +461,17 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
         do {
             _ = try await store?.delete(Array(try await holds.unheld(Set(manifest.allFiles).subtracting(kept))))
         } catch {
-            // The next snapshot's writer tries again.
+            // The files are collected after the next snapshot.
             context.logger.warning("a snapshot's files were not deleted", metadata: ["error": "\(error)"])
         }
     }
 }
 
 extension CoordinationError {
-    /// So long a generation that cannot get at its snapshot waits before the next one tries.
+    /// How long a generation that cannot read its snapshot waits before it ends and the next generation tries again.
     private static let retryDelay = Duration.seconds(2)
 
-    /// Waits, and returns the error that ends such a generation.
+    /// Waits for `retryDelay`, and returns the error that ends a generation which cannot read its snapshot.
     static func postponed(_ error: SnapshotError) async -> CoordinationError {
         do { try await Task.sleep(for: retryDelay) } catch {
             // The generation is over anyway.

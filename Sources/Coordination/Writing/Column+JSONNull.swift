@@ -2,7 +2,7 @@ package import Dataflow
 internal import Reading
 
 extension Column {
-    /// Whether it may have the JSON value null, also as an element.
+    /// Whether the column has the JSON value `null`, as a value or as an element of an array.
     package var hasJSONNull: Bool {
         guard (type.element ?? type) == .jsonb || (type.element ?? type) == .json else { return false }
         let null: [UInt8] = ValueBytes.withRaw(of: .jsonb("null")) { Array($0) }
@@ -16,7 +16,8 @@ extension Column {
         }
     }
 
-    /// The column with ``JSONNull`` for that value. An array that has it is written as its text.
+    /// Returns the column with ``JSONNull`` in place of each JSON `null`. A column of arrays is turned into text
+    /// instead.
     package func markingJSONNulls() -> Column {
         guard hasJSONNull else { return self }
         let isArray: Bool = type.element != nil
@@ -34,6 +35,6 @@ extension Column {
 }
 
 extension Sequence<UInt8> {
-    /// For valid JSON.
+    /// Whether these bytes, which must be valid JSON, are the value `null`.
     fileprivate var isJSONNull: Bool { first { $0 > 0x20 } == UInt8(ascii: "n") }
 }

@@ -6,10 +6,14 @@ internal import Logging
 package import Reading
 internal import Synchronization
 
-/// One transaction's right to change topics while no other does. It ends at the latest with its last reference.
+/// The write locks of one transaction. While a transaction has a topic's lock, no other transaction changes the topic.
+///
+/// Get a value from ``NodeRuntime/makeLock()``, and call ``take(_:waits:until:)`` for each topic. A commit or
+/// ``release()`` ends all the locks, and so does dropping the last reference. The locks are lost if another node
+/// becomes the driver. The commit then fails, so it never succeeds without them.
 package final class TableLock: Sendable {
     package enum Outcome: Sendable {
-        /// The frontier covers all that earlier transactions have written to the topic.
+        /// The lock was granted. The frontier covers all that earlier transactions have written to the topic.
         case taken(Frontier)
         case busy, deadlock
     }
@@ -17,7 +21,7 @@ package final class TableLock: Sendable {
     fileprivate struct State {
         var tickets: WriteRequest.Tickets = [:]
         var frontiers: [String: Frontier] = [:]
-        /// Whom it has asked last. nil for this node.
+        /// The node whose lock server was last asked, or nil for this node.
         var lockServer: NodeID?
         var isOpen: Bool = false
     }
@@ -25,7 +29,7 @@ package final class TableLock: Sendable {
     fileprivate let number: UInt64 = .random(in: .min ... .max)
     fileprivate let state: Mutex<State> = Mutex(State())
     private let lockClient: LockClient
-    /// Is called about twice a second while another transaction waits for one of these locks.
+    /// Called about twice a second while another transaction waits for one of these locks.
     fileprivate let whenWanted: @Sendable () -> Void
 
     fileprivate init(_ lockClient: LockClient, whenWanted: @escaping @Sendable () -> Void) {
@@ -40,21 +44,22 @@ package final class TableLock: Sendable {
         if state.isOpen { Task { await lockClient.release(number, at: state.lockServer) } }
     }
 
-    /// What ``Outcome/taken(_:)`` has said. nil if it does not have the topic's lock.
+    /// Returns the frontier with which the topic's lock was granted, or nil if the transaction does not have that lock.
     package func frontier(of topic: String) -> Frontier? { state.withLock { $0.frontiers[topic] } }
 
     var isEmpty: Bool { state.withLock { $0.tickets.isEmpty } }
 
-    /// Waits until the deadline for the topic's lock, or not at all without `waits`.
+    /// Takes the topic's lock. With `waits`, this waits for the lock until the deadline.
     ///
-    /// - Throws: `conflict` if the locks that it had are lost, `refused` if the driver's build knows no locks.
+    /// - Throws: `conflict` if the transaction has lost its other locks, or `refused` if the driver's build knows no
+    ///   locks.
     package func take(
         _ topic: String, waits: Bool, until deadline: ContinuousClock.Instant
     ) async throws(CoordinationError) -> Outcome {
         try await lockClient.take(topic, for: self, since: waits ? WallClock.microseconds : nil, until: deadline)
     }
 
-    /// Holds back the pushes of all nodes to these topics. Returns a frontier that covers the earlier ones, and
+    /// Holds back the pushes of all nodes to these topics. Returns a frontier that covers the earlier pushes, and
     /// whether every node has answered. The topics of earlier calls stay held. An empty list lets all pushes go on.
     package func holdPushes(to topics: [String]) async -> (end: Frontier, isComplete: Bool) {
         await lockClient.holdPushes(to: topics, for: number)
@@ -72,16 +77,24 @@ package final class TableLock: Sendable {
         return result
     }
 
-    /// Returns when others can take the locks.
+    /// Releases all locks, and returns when other transactions can take them.
     package func release() async {
         let ended: State = state.withLock { exchange(&$0, with: State()) }
         if ended.isOpen { await lockClient.release(number, at: ended.lockServer) }
     }
 }
 
-/// Asks the driver for what this node's transactions need, and answers such requests of other nodes.
+/// Connects this node's transactions with the rest of the cluster.
+///
+/// Locks, commits under locks, and the numbers of serial columns all belong to the driver (the node that drives the
+/// epochs). This type sends such requests to the driver's ``LockServer`` and ``Numbering``, and retries while the
+/// driver changes. It also asks all nodes to hold back pushes, or to catch up with a commit. Sessions use it through
+/// ``TableLock``.
+///
+/// Every request, from this node or another, is handled by ``answer(_:from:)``, so a single node runs the same code as
+/// a cluster.
 @NodeActor final class LockClient {
-    /// A lock ends with its last reference, so this one is weak.
+    /// A weak reference, because a lock must end when its transaction drops it.
     private struct OpenLock {
         weak var lock: TableLock?
     }
@@ -99,12 +112,12 @@ package final class TableLock: Sendable {
     /// For each transaction that holds back pushes, the tasks that let them go on when it ends.
     private var holding: [UInt64: [Task<Void, Never>]] = [:]
 
-    /// Opening a writer of Kafka may take this long. A call to a node that is removed ends at once.
+    /// The time limit of a request. Opening a Kafka writer may take this long. A call to a removed node ends at once.
     private static let askLimit: Duration = .seconds(30)
     private static let retryTime: Duration = .milliseconds(50)
     /// How long one request waits for a frontier.
     private static let reachTime: Duration = .milliseconds(250)
-    /// About how many bytes one message brings. Others share its connection.
+    /// The approximate size of one message of a commit. It is limited because other calls share the connection.
     private static let messageBytes: Int = 2 << 20
 
     nonisolated init(
@@ -123,12 +136,12 @@ package final class TableLock: Sendable {
         }
     }
 
-    /// On the driver: whether a transaction has the lock of a topic whose name begins so.
+    /// Whether a transaction has the lock of a topic whose name begins with `prefix`. Only the driver knows.
     func isTaken(prefix: String) -> Bool { lockServer.isTaken(prefix: prefix) }
 
     // MARK: Answers
 
-    /// - Parameter caller: nil for this node.
+    /// Handles a request of a transaction on the node `caller`, which is nil for this node.
     func answer(_ request: WriteRequest, from caller: NodeID?) async throws(CoordinationError) -> WriteAnswer {
         func holder(_ number: UInt64) -> LockTable.Holder { LockTable.Holder(node: caller, number: number) }
         func appends(_ parts: [WriteRequest.Part]) -> [PartitionAppend] {
@@ -137,7 +150,8 @@ package final class TableLock: Sendable {
         switch request {
         case .take(let number, let topic, let held, let since):
             let answer: WriteAnswer = try await lockServer.take(topic, for: holder(number), held: held, since: since)
-            // A holder on another node hears of it when the lock server asks whether it is still open.
+            // A holder on this node is told that its lock is wanted. A holder on another node learns it when the lock
+            // server asks whether the holder is still open.
             if case .no = answer, let other: LockTable.Holder = lockServer.holder(of: topic), other.node == nil {
                 open[other.number]?.lock?.whenWanted()
             }
@@ -186,7 +200,8 @@ package final class TableLock: Sendable {
         return topics.reduce(Frontier()) { $0.merging(gates.end(of: $1)) }
     }
 
-    /// A transaction that has ended without opening the gates may have added a constraint.
+    /// Reads the control log, because a transaction that has ended without opening the gates may have added a
+    /// constraint.
     private func learnOfNewConstraints() async {
         do throws(CoordinationError) { try await control.readOn() } catch {
             context.logger.debug("the control log was not read before pushes went on", metadata: ["error": "\(error)"])
@@ -197,7 +212,8 @@ package final class TableLock: Sendable {
         control.state.catalog[table]?.schema.flatMap { control.state.topics[$0.topic] }?.partitions ?? []
     }
 
-    /// The transaction may end without a word. If it was committed, the driver then appends its rows.
+    /// Whether the gates must stay closed for a transaction, which may end without telling this node. If the
+    /// transaction was committed, they stay closed until the driver has appended its rows.
     private func needsGates(of topics: [String], _ holder: LockTable.Holder) async -> Bool {
         guard !Task.isCancelled, served.phase != .stopped else { return false }
         if control.state.catalog.commits.contains(where: { $0.rows.keys.contains(where: topics.contains) }) {
@@ -210,7 +226,7 @@ package final class TableLock: Sendable {
         _ frontier: Frontier, _ version: Int64, _ relations: [RelationID]
     ) async throws(CoordinationError) -> Bool {
         if control.state.version < version { try await control.readOn() }
-        // It catches up before it answers any query, or answers none any more.
+        // A node that does not serve either catches up before it answers a query, or never answers one again.
         guard served.isServing, served.phase != .stopped else { return true }
         guard await served.gate.wait(for: served.relevant(frontier), atMost: Self.reachTime) else { return false }
         return relations.allSatisfy { id in
@@ -223,7 +239,7 @@ package final class TableLock: Sendable {
 
     // MARK: Requests
 
-    /// nil for this node.
+    /// Returns the driver, or nil if it is this node.
     private func driver() throws(CoordinationError) -> NodeID? {
         if lockServer.isDriver { return nil }
         guard let driver: NodeID = membership.gate?.driver else { throw served.catchingUp }
@@ -326,7 +342,7 @@ package final class TableLock: Sendable {
         do throws(CoordinationError) {
             _ = try await ask(node, .release(holder: number), within: .seconds(1))
         } catch {
-            // The lock server asks for the transaction as soon as another one waits.
+            // The lock is not leaked: the lock server checks on the transaction as soon as another one waits.
             return
         }
     }
@@ -381,7 +397,7 @@ package final class TableLock: Sendable {
         return (end, !answers.contains(.no))
     }
 
-    /// `call` gets nil for this node.
+    /// Runs `call` for all nodes in parallel. Its argument is nil for this node.
     private func onAllNodes<Answer: Sendable>(_ call: @escaping @Sendable @NodeActor (NodeID?) async -> Answer) async
         -> [Answer]
     {
@@ -414,7 +430,7 @@ package final class TableLock: Sendable {
 }
 
 extension NodeRuntime {
-    /// It has no topic yet.
+    /// Creates the locks of a new transaction, with no topic locked yet.
     package nonisolated func makeLock() -> TableLock { makeLock {} }
 
     /// - Parameter whenWanted: is called again and again while another transaction waits for one of its topics.
@@ -422,10 +438,10 @@ extension NodeRuntime {
         TableLock(lockClient, whenWanted: whenWanted)
     }
 
-    /// Returns when no transaction holds back the pushes to the topic. ``leaveGate(of:at:)`` must follow.
+    /// Returns when no transaction holds back the pushes to the topic. The caller must then call ``leaveGate(of:at:)``.
     package nonisolated func enterGate(of topic: String) async { await lockClient.gates.enter(topic) }
 
-    /// `end` covers what was appended. It is nil if nothing was.
+    /// Ends a push that has entered the topic's gate. `end` covers the appended records, and is nil if there are none.
     package nonisolated func leaveGate(of topic: String, at end: Frontier?) { lockClient.gates.leave(topic, at: end) }
 
     /// For each partition of a table, what the records that the workers have read say about its event times.
@@ -434,7 +450,8 @@ extension NodeRuntime {
         try await lockClient.origins(of: table)
     }
 
-    /// The first of a column's next numbers. nil if none was drawn before, and the request has no start.
+    /// Draws numbers for a serial column, and returns the first. Returns nil if the column has never had a number and
+    /// the request names no start.
     package func draw(_ draw: NumberDraw, until end: ContinuousClock.Instant) async throws(CoordinationError) -> Int64?
     {
         try await lockClient.draw(draw, until: end)

@@ -3,20 +3,25 @@ internal import Cluster
 internal import Dataflow
 internal import Log
 
-/// On the driver: grants locks as its ``LockTable`` says, and appends what their holders commit.
+/// Grants the write locks of transactions, and appends what their holders commit. It is active only on the driver (the
+/// node that drives the epochs), where ``LockClient`` passes it the requests of all nodes.
 ///
-/// All lock servers use one id of a writer, so the log accepts only the newest. A lock is granted after the writer was opened
-/// and counts only with that writer. So a node that wakes up late cannot commit, whatever it believes.
+/// A ``LockTable`` decides who gets a lock. Locks are kept only in memory, so they are lost when the driver changes.
+///
+/// That is safe because all lock servers use the same writer id, and the log accepts only the newest writer with an id.
+/// A lock is granted after the writer was opened, and is valid only with that writer. So a former driver that wakes up
+/// late cannot commit, even if it still believes that it drives.
 @NodeActor final class LockServer {
     typealias Holder = LockTable.Holder
 
-    /// All that belongs to one writer.
+    /// The locks and the staged records that are valid with one writer.
     private final class WriterTerm {
         let writer: any LogWriter
         var locks: LockTable = .init()
-        /// Of the requests that wait, by ticket.
+        /// The signals that wake the waiting requests, by ticket.
         var signals: [UInt64: AsyncSignal] = [:]
-        /// Where this writer's appends have ended. It knows only topics whose earlier appends the log has confirmed.
+        /// The end of this writer's appends, by topic. A topic is here only once the log has confirmed its earlier
+        /// appends.
         var ends: [String: Frontier] = [:]
         var staged: [Holder: (parts: [PartitionAppend], memory: MemoryBudget.Share)] = [:]
 
@@ -59,10 +64,10 @@ internal import Log
 
     // MARK: The writer
 
-    /// The writer that has shut out all earlier lock servers.
+    /// Returns the current writer, which has fenced all earlier lock servers.
     func writer() async throws(CoordinationError) -> any LogWriter { try await currentTerm().writer }
 
-    /// Nobody knows what has become of this writer's last append. The next writer settles that.
+    /// Gives up a writer whose last append has an unknown outcome. Opening the next writer settles that outcome.
     func giveUp(_ writer: any LogWriter) {
         if let term, term.writer.epoch == writer.epoch { end(term) }
     }
@@ -132,7 +137,7 @@ internal import Log
 
     func isTaken(prefix: String) -> Bool { term?.locks.topics.contains { $0.hasPrefix(prefix) } == true }
 
-    /// Whether a transaction has ended without saying so.
+    /// Whether a transaction has ended without releasing its locks.
     func isGone(_ holder: Holder) async -> Bool {
         guard let node: NodeID = holder.node, let cluster: ClusterContext = context.cluster else { return false }
         guard control.state.cluster.isCurrent(node) else { return true }
@@ -143,7 +148,7 @@ internal import Log
             if case .no = answer { return true }
             return false
         } catch {
-            // The cluster decides whether that node is gone.
+            // No answer does not prove that the transaction has ended. The cluster decides whether its node is gone.
             return false
         }
     }
@@ -151,7 +156,7 @@ internal import Log
     /// A frontier that covers all that was committed to the topic.
     private func end(of topic: String, in term: WriterTerm) async throws(CoordinationError) -> Frontier {
         if control.state.topics[topic] == nil { try await control.readOn() }
-        // Its table is still to be created, so there is nothing to cover.
+        // The topic's table has not been created yet, so there is nothing to cover.
         guard let known: ControlState.Topic = control.state.topics[topic], known.plan.origin.isStored else {
             return term.ends[topic] ?? Frontier()
         }
@@ -192,7 +197,7 @@ internal import Log
         term.staged[holder] = staged
     }
 
-    /// Appends the staged parts and these, `count` in all, and ends the holder's locks.
+    /// Appends the staged parts and `parts`, which must be `count` in all, and ends the holder's locks.
     func commit(
         _ parts: [PartitionAppend], count: Int, for holder: Holder, held: WriteRequest.Tickets
     ) async throws(CoordinationError) -> AppendResult {

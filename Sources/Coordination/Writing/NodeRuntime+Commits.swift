@@ -3,14 +3,18 @@ package import Dataflow
 package import Log
 internal import Logging
 
-/// The workflow of a transaction that changes the catalog and also writes rows.
+/// Commits a transaction that changes the catalog and also writes rows. The catalog and the rows are in different
+/// topics, so four steps make the commit atomic.
 ///
-/// 1. Its rows go to a journal. They count for nobody.
-/// 2. One change has its operations and a ``PendingCommit``. From here on the transaction is committed.
-/// 3. The rows go to their topics, under a key that lets this happen only once. Until then nobody gets these topics' locks.
-/// 4. When all nodes show the rows, a change removes the ``PendingCommit``. Until then nobody reads what the second has made.
+/// - First, the rows are appended to a journal, where no table reads them.
+/// - Second, one change of the catalog records the operations and a ``PendingCommit``. The transaction is now
+///   committed.
+/// - Third, the rows are appended to their topics, with an idempotency key so that this happens only once. Until then,
+///   no other transaction gets the locks of these topics.
+/// - Fourth, when all nodes show the rows, a change removes the ``PendingCommit``. Until then, no query reads the
+///   relations that the second step has created.
 ///
-/// Its client takes all steps. If that fails after the second, the driver takes the rest.
+/// The transaction's session takes all four steps. If it fails after the second, the driver takes the rest.
 extension NodeRuntime {
     private nonisolated static var journal: TopicPartition { SystemTopic.commits }
     /// How long the driver leaves a commit to its client.
@@ -18,7 +22,8 @@ extension NodeRuntime {
     private nonisolated static let spreadTime: Duration = .seconds(20)
     private static let trimInterval: Duration = .seconds(30)
 
-    /// The first step. The journal keeps the rows for as long as the transaction has its locks.
+    /// Takes the first step: appends the rows to the journal, which keeps them as long as the transaction has its
+    /// locks.
     package func journal(_ writes: [String: TopicRecords], in lock: TableLock) async throws(CoordinationError)
         -> PendingCommit
     {
@@ -48,7 +53,7 @@ extension NodeRuntime {
         }
     }
 
-    /// The last two steps. Returns a frontier that covers the rows.
+    /// Takes the third and fourth steps. Returns a frontier that covers the rows.
     package nonisolated func complete(
         _ commit: PendingCommit, _ writes: [String: TopicRecords]
     ) async throws(CoordinationError) -> Frontier {
@@ -89,7 +94,8 @@ extension NodeRuntime {
         } != nil
     }
 
-    /// With the id 0, it only lets all changes fail that are under way.
+    /// Removes a pending commit. The id 0 removes none, but raises the catalog version, so that all changes under way
+    /// fail.
     private func close(_ id: Int64) async throws(CoordinationError) {
         while id == 0 || control.state.catalog.commits.contains(where: { $0.id == id }) {
             do throws(CoordinationError) {
@@ -137,7 +143,8 @@ extension NodeRuntime {
         }
     }
 
-    /// Whether queries get the tables that the transaction has written to. Former ones must not show its rows.
+    /// Whether queries already see the versions of the tables that the transaction has written to. Older versions must
+    /// not show its rows.
     private func hasTables(_ commit: PendingCommit) -> Bool {
         let catalog: CatalogState = control.state.catalog
         let shown: CatalogState = served.catalog
@@ -179,7 +186,7 @@ extension NodeRuntime {
         guard !offsets.isEmpty else { return true }
         if sparesReplays, !control.state.catalog.releases.replays.isEmpty { return false }
         guard !lockClient.isTaken(prefix: Self.journal.topic) else { return false }
-        // Whoever has written these records has lost its locks. Its change may still be on its way.
+        // The transactions that wrote these records have lost their locks, but their changes may still be on the way.
         try await close(0)
         guard control.state.catalog.commits.isEmpty else { return false }
         try await context.once { () async throws(LogError) in

@@ -3,11 +3,12 @@ internal import Cluster
 package import Dataflow
 internal import Log
 
-/// On the driver: hands out the numbers of serial and identity columns, each at most once.
+/// Hands out the numbers of serial and identity columns, each at most once. It is active only on the driver.
 ///
-/// A number is handed out only after the log says that it is reserved. The next writer begins behind the reserved ones.
+/// Numbers are reserved in small blocks, and a number is handed out only after its reservation is durable in the log. A
+/// new driver begins after the reserved numbers. So a restart can leave a gap, but never repeats a number.
 @NodeActor final class Numbering {
-    /// By table and column. Each record of the topic has all that are reserved.
+    /// A number for each table and column. Each record of the topic holds all reservations, so only the last is needed.
     private typealias Numbers = [String: [String: Int64]]
 
     private let context: NodeContext
@@ -22,7 +23,7 @@ internal import Log
     private var isBusy: Bool = false
 
     private static let partition = TopicPartition(SystemTopic.prefix + "numbers", 0)
-    /// So many numbers may be skipped after a restart.
+    /// How many numbers are reserved in advance, and so may be skipped after a restart.
     private static let ahead: Int64 = 32
 
     nonisolated init(_ context: NodeContext, control: ControlLog, lockServer: LockServer) {
@@ -31,7 +32,8 @@ internal import Log
         self.lockServer = lockServer
     }
 
-    /// The first of the numbers. nil if none was drawn before, and the request has no start.
+    /// Draws numbers, and returns the first. Returns nil if the column has never had a number and the request names no
+    /// start.
     func draw(_ given: NumberDraw) async throws(CoordinationError) -> Int64? {
         let draw: NumberDraw = given.first(of: control.state.catalog[given.table]?.schema)
         while isBusy { try await context.pause(.milliseconds(1)) }
@@ -90,7 +92,7 @@ internal import Log
 }
 
 extension NumberDraw {
-    /// The same for the table's first version, whose numbers all later ones go on with.
+    /// Translates the request to the table's first version, because all later versions continue its numbers.
     package func first(of table: TableSchema?) -> NumberDraw {
         guard let lineage = table?.lineage else { return self }
         var draw: NumberDraw = self

@@ -2,14 +2,20 @@ internal import Actors
 internal import Log
 internal import Synchronization
 
-/// Holds back this node's pushes to a topic while a COMMIT checks the rows that it has read, and appends its own.
+/// Holds back this node's pushes to a topic while a `COMMIT` checks the rows that it has read and appends its own.
+/// Pushes take no locks, so they could otherwise invalidate that check.
+///
+/// Each push calls ``enter(_:)`` before its append and ``leave(_:at:)`` after it. A transaction calls
+/// ``close(_:for:)``, waits until the running pushes have left, and later calls ``open(_:for:)``. At most one
+/// transaction has a gate closed.
 final class PushGates: Sendable {
     private struct Gate {
-        /// The transaction that has closed it, and what tells that one that no push is running.
+        /// The transaction that has closed the gate, and the signal that tells it that no push is running.
         var closer: (holder: UInt64, drained: AsyncSignal)?
         var running: Int = 0
         var waiting: [CheckedContinuation<Void, Never>] = []
-        /// Covers the pushes that have passed. Kafka may tell a topic's end a little later.
+        /// A frontier that covers the pushes that have passed. It is kept here because Kafka may report a topic's new
+        /// end only a little later.
         var end: Frontier = Frontier()
 
         mutating func open() {
@@ -21,7 +27,7 @@ final class PushGates: Sendable {
 
     private let gates: Mutex<[String: Gate]> = Mutex([:])
 
-    /// Returns when a push may be appended. Then ``leave(_:at:)`` must follow.
+    /// Returns when a push may be appended. The caller must then call ``leave(_:at:)``.
     func enter(_ topic: String) async {
         func passes(_ gate: inout Gate) -> Bool {
             if gate.closer == nil { gate.running += 1 }
@@ -35,7 +41,7 @@ final class PushGates: Sendable {
         }
     }
 
-    /// `end` is nil if the push has failed.
+    /// Ends a push. `end` covers its records, and is nil if the push has failed.
     func leave(_ topic: String, at end: Frontier?) {
         gates.withLock { gates in
             guard var gate: Gate = gates.removeValue(forKey: topic) else { return }
@@ -46,11 +52,11 @@ final class PushGates: Sendable {
         }
     }
 
-    /// Lets no new push through. The signal is notified when none is running.
+    /// Stops new pushes to the topic. The returned signal is notified when no push is running.
     func close(_ topic: String, for holder: UInt64) -> AsyncSignal {
         let drained = AsyncSignal()
         gates.withLock { gates in
-            // The former closer no longer has the topic's lock.
+            // If another transaction has the gate closed, it no longer has the topic's lock, so its hold ends.
             if gates[topic]?.closer?.holder != holder { gates[topic, default: Gate()].open() }
             gates[topic]?.closer = (holder, drained)
             if gates[topic]?.running == 0 { drained.notify() }
@@ -64,7 +70,8 @@ final class PushGates: Sendable {
         gates.withLock { if $0[topic]?.closer?.holder == holder { $0[topic]?.open() } }
     }
 
-    /// Topics may have gone, and the offsets of a later one with the same name begin anew.
+    /// Forgets the ends of past pushes, because a topic may have been deleted, and a new topic with its name starts at
+    /// offset 0.
     func forgetEnds() {
         gates.withLock { gates in
             gates = gates.filter { $0.value.running > 0 || $0.value.closer != nil }

@@ -2,7 +2,8 @@ internal import Actors
 internal import Dataflow
 package import Log
 
-/// The records that a transaction has for one topic, in order. All but the last few are compressed.
+/// Buffers the records that a transaction will append to one topic, in order. All but the newest records are
+/// compressed, so that a large transaction needs less memory.
 package struct TopicRecords: Sendable {
     package private(set) var packed: [PackedRecords] = []
     package private(set) var rest: RecordSet = RecordSet()
@@ -30,7 +31,8 @@ package struct TopicRecords: Sendable {
         (count, packedBytes) = (count + records.count, packedBytes + records.byteCount)
     }
 
-    /// Makes it cheap to keep a copy while more records come. Returns how many bytes that copy will not share.
+    /// Prepares for a copy of this value that is kept while more records arrive. Returns how many bytes the copy will
+    /// not share with the original.
     package mutating func prepareCopy() -> Int {
         if rest.bytes.count >= Self.partBytes / 256 { packRest() }
         // An array has up to twice the room that it needs.
@@ -43,7 +45,7 @@ package struct TopicRecords: Sendable {
         packedBytes += packed[packed.count - 1].byteCount
     }
 
-    /// Calls `body` with the records from the `first` on, in parts.
+    /// Calls `body` with one part after another, starting at the record with the index `first`.
     package func forEachPart(from first: Int = 0, _ body: (RecordSet) -> Void) throws(CoordinationError) {
         var start: Int = 0
         for place in 0...packed.count {
@@ -99,9 +101,10 @@ package struct TopicRecords: Sendable {
 }
 
 extension NodeRuntime {
-    /// Appends to several topics, all or nothing. With locks, the append counts only if they still hold, and ends them.
+    /// Appends to several topics, all or nothing. With locks, the append succeeds only if they still hold, and ends
+    /// them.
     ///
-    /// - Parameter once: the key of an append without locks.
+    /// - Parameter once: the idempotency key, for an append without locks.
     /// - Throws: as ``append(topic:records:requests:idempotency:)`` does, and `conflict` if a lock was lost.
     @concurrent package nonisolated func append(
         _ writes: [String: TopicRecords], in lock: TableLock?, once: Idempotency? = nil
