@@ -1,8 +1,8 @@
 internal import Cluster
 internal import Log
 
-/// Every node reads every assignment. So one with more than the standard number of vnodes, which no node of wire version
-/// 9 sees, lists its nodes instead of their thousands of workers.
+/// Every node reads every assignment, so the encoding must stay small. An assignment with more than the standard number
+/// of vnodes lists its nodes instead of their thousands of workers.
 extension Assignment: Codable {
     private enum CodingKeys: String, CodingKey {
         case generation, workers, nodes, owners, tasks, start

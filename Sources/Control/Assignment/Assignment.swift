@@ -35,9 +35,13 @@ package struct StartingPoint: Hashable, Sendable, Codable {
     package static let beginning = StartingPoint(epoch: 0, snapshot: nil)
 }
 
-/// Who owns what in one generation: vnodes and connector tasks.
+/// Says which worker owns each vnode, and which node runs each connector task, in one generation.
+///
+/// A vnode is a fixed share of all keys, and the unit in which state moves between workers. The coordinator plans an
+/// assignment with ``AssignmentPlanner`` and appends it to the control log, and every node acts on it after reading it
+/// back. In a valid assignment, each vnode has exactly one owner: see ``flaw``.
 package struct Assignment: Hashable, Sendable {
-    /// Counts from 1. 0 means that nothing has been assigned.
+    /// The generation's number, counted from 1. It is 0 if nothing has been assigned.
     package var generation: Generation
     /// The workers of all nodes that take part, in ascending order, including workers that own nothing.
     package var workers: [WorkerID]

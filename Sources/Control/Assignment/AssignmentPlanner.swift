@@ -6,7 +6,7 @@ package enum AssignmentPlanner {
     /// A node that may own vnodes.
     package struct Candidate: Hashable, Sendable {
         package var node: NodeID
-        /// 1 to 256.
+        /// The number of the node's workers, from 1 to 256.
         package var workers: Int
         package var zone: String
 
@@ -65,7 +65,8 @@ package enum AssignmentPlanner {
 
     // MARK: Vnodes
 
-    /// - Parameter shares: tells how many of all vnodes each worker gets, from how many each has.
+    /// Gives each vnode to a worker, and moves as few as possible.
+    /// - Parameter shares: computes how many vnodes each worker gets, from how many each has.
     private static func owners(
         _ workers: [WorkerID], _ previous: Assignment?, count: Int, shares: ([Int], Int) -> [Int] = evenShares
     ) -> [Int] {
@@ -104,7 +105,7 @@ package enum AssignmentPlanner {
         return share
     }
 
-    /// The same with shares that stay as uneven as the load has made them.
+    /// Returns how many vnodes each worker gets, in shares that stay as uneven as the load has made them.
     private static func proportionalShares(_ held: [Int], of vnodes: Int) -> [Int] {
         guard let most: Int = held.max(), let least: Int = held.min(), most - least > 1 else {
             return evenShares(held, of: vnodes)

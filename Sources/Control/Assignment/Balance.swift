@@ -1,7 +1,8 @@
 internal import Dataflow
 package import Cluster
 
-/// How full the nodes and how busy the workers would be under an assignment. It finds a better one, with few moves.
+/// A model of how full the nodes and how busy the workers would be under an assignment of vnodes. ``improve()`` finds a
+/// better assignment with few moves.
 ///
 /// The cost of an assignment is the sum of the fourth powers of these shares. So the scarcer of memory and time decides.
 package struct Balance: Sendable {
@@ -15,7 +16,7 @@ package struct Balance: Sendable {
 
     private struct Worker {
         let node: Int
-        /// The share of its time that one more row a minute takes.
+        /// The share of the worker's time that one more row a minute takes.
         let rowCost: Double
         var busy: Double
         var vnodes: [Int] = []
@@ -26,7 +27,8 @@ package struct Balance: Sendable {
     private let bytes: [Double]
     private let rows: [Double]
     private var totalRoom: Double = 0
-    /// State on disk exceeds the memory. That must not hide how busy workers are.
+    /// Scales the state's bytes down when they exceed the memory, as state on disk does, so that they do not hide how
+    /// busy the workers are.
     private var memoryScale: Double = 1
 
     /// Even without a load, all vnodes together count as these shares of the memory and the time, because one may come.
@@ -79,7 +81,7 @@ package struct Balance: Sendable {
         return owners
     }
 
-    /// The fullest node and the share of its memory, and the same for the busiest worker.
+    /// The fullest node, with the share of its memory that is used.
     package var fullest: (node: NodeID, share: Double) {
         nodes.map { ($0.id, fullness($0)) }.reduce((nodes[0].id, 0)) { $1.1 > $0.1 ? $1 : $0 }
     }
@@ -87,7 +89,7 @@ package struct Balance: Sendable {
         workers.map { (nodes[$0.node].id, $0.busy) }.reduce((nodes[0].id, 0)) { $1.1 > $0.1 ? $1 : $0 }
     }
 
-    /// Under so little load, what is measured is mostly noise.
+    /// Whether the load is so light that the measurements are mostly noise.
     var isLight: Bool { fullest.share < 0.05 && busiest.share < 0.2 }
 
     /// The bytes of a node's state, and the share of the time that its busiest worker is busy.

@@ -3,15 +3,16 @@ package import Dataflow
 
 /// What one node has measured for the placement of vnodes.
 package struct NodeLoad: Hashable, Sendable, Codable {
-    /// The memory that it has for state, and whether more can go to its disk.
+    /// The memory that the node has for state, and whether more state can go to its disk.
     package var room: Int
     package var hasDisk: Bool
-    /// Whether it drives epochs that have recovered, and whether views are being built there.
+    /// Whether the node drives epochs that have recovered, and whether views are being built there.
     package var drives: Bool = false
     package var hasBackfills: Bool = false
     /// How many of its workers were busy on average.
     package var busy: Double = 0
-    /// Its rows are those of a minute. nil if it has no workers, or if they have not answered.
+    /// The bytes of each vnode and its rows per minute. It is nil if the node has no workers, or if they have not
+    /// answered.
     package var vnodes: VNodeLoad?
 
     package init(room: Int, hasDisk: Bool) {
@@ -22,7 +23,7 @@ package struct NodeLoad: Hashable, Sendable, Codable {
 
 /// What all nodes have measured at about one time.
 package struct ClusterLoad: Hashable, Sendable {
-    /// When they were asked, and who owned the vnodes then.
+    /// When the nodes were asked, and who owned the vnodes then.
     package let time: Instant
     let assignment: Assignment
     package let nodes: [NodeID: NodeLoad]
@@ -52,7 +53,8 @@ package struct ClusterLoad: Hashable, Sendable {
     /// Below this share of its time, a worker is mostly busy with epochs, however few rows it has.
     static let busyMin: Double = 0.3
 
-    /// The same without the work, unless a node is short of time. A node with few vnodes would look slow, and get fewer still.
+    /// This load without the row counts, unless a node is short of time. Under light work, a node with few vnodes would
+    /// look slow, and would get fewer still.
     package var withoutLightWork: ClusterLoad {
         guard nodes.values.allSatisfy({ $0.busy < Self.busyMin }) else { return self }
         var light: ClusterLoad = self
@@ -70,7 +72,8 @@ package struct ClusterLoad: Hashable, Sendable {
         return costs.isEmpty ? nil : costs[(costs.count - 1) / 2]
     }
 
-    /// If a node with a hot key seems slow, that key's rows are dear. They would be just as dear on any other node.
+    /// Gives a hot vnode more weight if its node seems slow. Its rows are then expensive, and would be just as
+    /// expensive on any other node.
     private mutating func weighHotVNodes() {
         guard let usualCost, usualCost > 0 else { return }
         let mean: Int = rows.reduce(0, +) / rows.count

@@ -5,17 +5,17 @@ package struct LoadWatch: Sendable {
     package private(set) var load: ClusterLoad?
     /// Why vnodes should move now. nil if they should not.
     package private(set) var reason: String?
-    /// The node that has been too busy in so many measurements in a row.
+    /// The node that has been too busy, and in how many measurements in a row.
     private var streak: (node: NodeID, count: Int)?
     /// How many measurements in a row have had the same owners.
     private var calmCount: Int = 0
 
-    /// A move must lower the highest share to this part of it.
+    /// A move is worthwhile only if it lowers the highest share to this fraction of its present value.
     private static let worthwhile: Double = 0.87
     /// Below these shares of the memory and the time, no node needs help.
     private static let fullnessMin: Double = 0.08
     private static let busyMin: Double = ClusterLoad.busyMin
-    /// Work comes in bursts, and bytes do not.
+    /// How many measurements in a row must find a node too busy. Work comes in bursts, unlike the size of state.
     private static let streakMin: Int = 4
 
     package init() {}

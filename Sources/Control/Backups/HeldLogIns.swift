@@ -7,7 +7,7 @@ package struct HeldLogIns: Sendable, Equatable, Codable {
     private var tokens: [String: String]
     private var providers: [String]
 
-    /// nil if nobody can log in.
+    /// Holds every log-in that `access` has. Fails if nobody can log in.
     package init?(_ access: Access) {
         for name in access.roleNames {
             guard let role: Role = access[role: name], role.canLogIn, name != Access.admin || role.verifier != nil
@@ -24,7 +24,7 @@ package struct HeldLogIns: Sendable, Equatable, Codable {
         Set(users.keys).union(tokens.values).sorted().map { "user:" + $0 } + providers.sorted().map { "provider:" + $0 }
     }
 
-    /// The same names, with the ids of each user's tokens.
+    /// The ``names``, each user's with the ids of its tokens.
     package var descriptions: [String] {
         names.map { name in
             let ids: [String] = tokens.filter { "user:" + $0.value == name }.keys.sorted()
@@ -41,7 +41,7 @@ package struct HeldLogIns: Sendable, Equatable, Codable {
         }
     }
 
-    /// Those that stay off when the log-ins with these names are resumed. nil if none does.
+    /// Returns the log-ins that stay off after those named in `resumed` are resumed, or nil if none is left.
     package func without(_ resumed: [String]) -> HeldLogIns? {
         var rest: HeldLogIns = self
         rest.users = users.filter { !resumed.contains("user:" + $0.key) }
@@ -50,7 +50,7 @@ package struct HeldLogIns: Sendable, Equatable, Codable {
         return rest.names.isEmpty ? nil : rest
     }
 
-    /// Those that still exist. nil if none does.
+    /// Returns the held log-ins that still exist, or nil if none does.
     package func remaining(among present: HeldLogIns?) -> HeldLogIns? {
         var rest: HeldLogIns = self
         rest.users = users.filter { present?.users[$0.key] == $0.value }

@@ -1,24 +1,25 @@
 package import Actors
 internal import Dataflow
 
-/// Sinks and sources that must not run, because the log no longer knows how far they had got.
+/// The sinks and sources that must stay stopped, because the log no longer knows how far they had got, as after a
+/// restore from a backup.
 package struct Holds: Sendable, Equatable {
-    /// Why each stays stopped, by its place in the order of creation.
+    /// Why each sink or source stays stopped, by its sequence number.
     package var reasons: [Int64: String] = [:]
     /// Why no sink writes to each of these targets, by ``SinkDefinition/place``. That holds for later sinks too, such as the one
     /// that a release makes for another format.
     package var targets: [String: String] = [:]
     /// Why each capture stays stopped, by ``SourceGroup/id``. That outlasts the versions of its tables, and their drop.
     package var captures: [String: String] = [:]
-    /// Why no sink runs at all, not even a new one.
+    /// Why no sink runs at all, not even a new one, or nil if sinks may run.
     package var allSinks: String?
 
-    /// Only a drill holds all sinks.
+    /// Whether this is a recovery drill. Only a drill holds all sinks.
     package var isDrill: Bool { allSinks != nil }
 
     package init() {}
 
-    /// Why an operator must let a sink begin. nil if nobody need.
+    /// Returns why a sink must wait for an operator's permission, or nil if it may begin.
     package func reason(for sink: SinkDefinition) -> String? { allSinks ?? reasons[sink.id] ?? targets[sink.place] }
 }
 

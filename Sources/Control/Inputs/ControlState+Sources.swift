@@ -51,7 +51,7 @@ extension ControlState {
         return table
     }
 
-    /// What any version of a topic's table was told.
+    /// Combines the orders, such as pause and reset, that were given to any version of a topic's table.
     private func orders(of topic: Topic) -> SinkOrders? {
         let all: [SinkOrders] = topic.tables.compactMap { catalog[$0.schema.id]?.orders }
         guard var orders: SinkOrders = all.first else { return nil }
@@ -62,7 +62,7 @@ extension ControlState {
         return orders == SinkOrders() ? nil : orders
     }
 
-    /// The table with its ``TableSchema/use``, if its source tells the changes of its other side.
+    /// Returns the table with its ``TableSchema/use`` filled in, if its source reports changes of the upstream system.
     package func withUse(_ table: TableSchema) -> TableSchema {
         guard connectors.tellsChanges(table), let relation: Relation = catalog[table.id] else { return table }
         var table: TableSchema = table

@@ -8,16 +8,16 @@ extension WireVersions {
 
 /// A change of the assignment that is under way while epochs run. The coordinator plans it, and the driver carries it out.
 package struct Move: Hashable, Sendable, Codable {
-    /// The offset of its plan's record.
+    /// The offset of the record that planned the move.
     package var number: Int64
-    /// Only its workers and its owners count.
+    /// The assignment to reach. Only its workers and its owners count.
     package var target: Assignment
     package var reason: String
-    /// How many vnodes had to move when it was planned.
+    /// How many vnodes had to move when the move was planned.
     package var vnodes: Int
-    /// Why it does not go on. nil if it does.
+    /// Why the move is held up, or nil if it goes on.
     package var obstacle: String?
-    /// How many generations have begun for it.
+    /// How many generations have begun for this move.
     var handovers: Int = 0
 }
 
@@ -45,7 +45,7 @@ extension ClusterRecord {
         /// The ``Move/number`` of the move that is complete.
         package var done: Int64?
         package var obstacle: String?
-        /// Set if its workers have paused for good. This assignment can go on with their state.
+        /// The assignment that can continue with the workers' state. It is set once they have paused for good.
         package var next: Assignment?
 
         package init(generation: Generation, author: Incarnation, owners: [Int]) {
@@ -74,7 +74,7 @@ package struct Handover: Hashable, Sendable, Codable {
         self.keepers = keepers
     }
 
-    /// Whether this assignment can go on with it, if all keepers still have their state.
+    /// Whether an assignment can continue from this handover, provided that all ``keepers`` still have their state.
     package func fits(_ assignment: Assignment, after last: EpochRecord?) -> Bool {
         assignment.generation == generation + 1 && assignment.start.epoch == manifest.epoch
             && last?.epoch == manifest.epoch
@@ -82,12 +82,12 @@ package struct Handover: Hashable, Sendable, Codable {
 }
 
 extension Assignment {
-    /// Whether it goes on with the state that the workers of the last generation have kept.
+    /// Whether this generation continues with the state that the workers of the last generation have kept.
     package var isHandedOver: Bool { start != .beginning }
 
     package func hasSameOwners(as other: Assignment) -> Bool { workers == other.workers && owners == other.owners }
 
-    /// Its owners, as places among other workers. nil if these lack one of them.
+    /// Returns the vnodes' owners as indices into `others`, or nil if an owner is not among them.
     func owners(among others: [WorkerID]) -> [Int]? {
         let places = Dictionary(uniqueKeysWithValues: zip(others, 0...))
         let found: [Int] = owners.compactMap { places[workers[$0]] }
@@ -107,7 +107,7 @@ package struct VNodeTransfer: Hashable, Sendable, Codable, CustomStringConvertib
 }
 
 extension Assignment {
-    /// In order of the nodes' names.
+    /// Returns the vnodes that change their owner since `before`, grouped by nodes and in order of the nodes' names.
     package func transfers(from before: Assignment) -> [VNodeTransfer] {
         let moving: [Int] = owners.indices.filter {
             before.owners.indices.contains($0) && owner(ofVNode: $0) != before.owner(ofVNode: $0)

@@ -3,15 +3,18 @@ internal import Cluster
 internal import Dataflow
 internal import Log
 
-/// Carries out a ``Move``, a few vnodes or some parts of one at the end of an epoch.
+/// Carries out a ``Move`` while epochs keep running, by moving a few vnodes, or some parts of one, at the end of each
+/// epoch.
 ///
-/// ```
-/// nodes join: pause ─► next generation ─► copy ─► prepare ─► spread ─► transfer
-/// nodes go:   prepare ─► transfer ─► empty ─► pause ─► next generation
-/// ```
-/// Nothing here is durable, and nothing needs to be. After a failure, a snapshot gives each vnode to whoever owns it then.
+/// The ``Pipeline`` calls `review` between epochs, `order` when an epoch begins, and `committed` after it. The steps
+/// are:
+/// - When nodes join: pause, next generation, copy, prepare, spread, transfer.
+/// - When nodes leave: prepare, transfer, empty, pause, next generation.
+///
+/// Nothing here is durable, and nothing needs to be. After a failure, a snapshot gives each vnode to whoever owns it
+/// then.
 struct VNodeMoves: Sendable {
-    /// With the owners at the committed epoch. nil on a node that is alone for good.
+    /// The assignment, with the owners at the committed epoch. It is nil on a node that runs without a cluster.
     private var assignment: Assignment?
     private var driver: NodeID?
     /// What the generation's first step does.
@@ -19,30 +22,31 @@ struct VNodeMoves: Sendable {
     /// The parts whose rows have still to be spread, and whether that must happen in one step.
     private var unspread: Range<Int> = 0..<0
     private var spreadsAtOnce: Bool = false
-    /// The workers that are done with these actions.
+    /// The workers that have finished the actions `prepare` and `empty`.
     private var prepared: Set<Int> = []
     private var emptied: Set<Int> = []
     private var running: (order: MoveOrder, began: Instant)?
     private var partsPerStep: Int = Self.firstParts
     private var emptyingSteps: Int = 0
     private var restsUntil = Instant(microseconds: 0)
-    /// Since when it waits for backfills.
+    /// Since when the move has waited for backfills.
     private var blockedSince: Instant?
-    /// When the log may be told again. nil while a record is on its way.
+    /// When progress may next be recorded in the control log. It is nil while a record is on its way.
     private var tellsAt: Instant? = Instant(microseconds: 0)
     private(set) var hasPaused: Bool = false
 
-    /// A step sends about so much. It takes some milliseconds.
+    /// About how many bytes and rows one step sends, which takes some milliseconds.
     private static let stepBytes: Int = 1 << 20
     private static let stepRows: Int = 8192
-    /// The first step shows how large the parts are.
+    /// How many parts the first step moves. That step shows how large the parts are.
     private static let firstParts: Int = 16
     private static let tellInterval: Int64 = 500_000
-    /// So long a backfill without checkpoints may hold a move up, in microseconds. Then it begins again after the move.
+    /// How long a backfill without checkpoints may hold up a join or a drain, in microseconds. The backfill is then
+    /// aborted, and begins again after the move.
     private static let joinTimeout: Int64 = 600_000_000
     private static let drainTimeout: Int64 = 5_000_000
 
-    /// While this is so, some rows are not where a snapshot or a new view would look for them.
+    /// Whether some rows are currently not where a snapshot or a new view would look for them.
     func displacesRows(_ dataflow: MainDataflow) -> Bool { isSpreading || dataflow.split != nil }
 
     private var isSpreading: Bool { !unspread.isEmpty }
@@ -74,14 +78,14 @@ struct VNodeMoves: Sendable {
         return Set(workers.indices.filter { !staying.contains(workers[$0]) })
     }
 
-    /// nil if nothing is left to do.
+    /// Returns the next action of the move, or nil if nothing is left to do.
     private func action(_ dataflow: MainDataflow, _ controlState: ControlState) -> MoveOrder.Action? {
         guard let assignment else { return nil }
         if isSpreading {
             let all = Set(assignment.workers.indices)
             return prepared == all ? .spread(spreadsAtOnce ? unspread : unspread.prefix(partsPerStep)) : .prepare(all)
         }
-        // Whatever the plan has become meanwhile.
+        // A vnode that is partly moved is finished first, whatever the plan has become meanwhile.
         if let split: VNode.Split = dataflow.split {
             return transfer([split.vnode: Int(split.taker)], from: split.end, assignment, controlState)
         }
@@ -124,7 +128,8 @@ struct VNodeMoves: Sendable {
 
     // MARK: Between two epochs
 
-    /// Asks for an epoch if a step is due, and tells the log how far it is. Returns when to look again.
+    /// Asks for an epoch if a step is due, and records the move's progress in the control log. Returns when to review
+    /// again.
     ///
     /// - Parameter isFree: whether other work allows a step.
     mutating func review(isFree: Bool, isAmending: Bool, _ dataflow: inout MainDataflow, _ pass: inout Pass) -> Instant?
@@ -177,7 +182,7 @@ struct VNodeMoves: Sendable {
             generation: assignment.generation, author: driver.incarnation, owners: assignment.owners)
     }
 
-    /// The log has the last record.
+    /// Notes that the control log has the last progress record.
     mutating func noted(_ pass: inout Pass) {
         tellsAt = pass.now + Self.tellInterval
         pass.effects.append(.hurry)
@@ -185,7 +190,7 @@ struct VNodeMoves: Sendable {
 
     // MARK: Epochs
 
-    /// What the epoch that begins does for the move. A large one can carry more.
+    /// Returns what the epoch that is beginning does for the move. An epoch with many `records` may move more rows.
     mutating func order(records: Int64, _ dataflow: inout MainDataflow, _ pass: Pass) -> MoveOrder? {
         guard dataflow.backfills.isEmpty, pass.now >= restsUntil, let action = action(dataflow, pass.controlState)
         else { return nil }
@@ -229,7 +234,8 @@ struct VNodeMoves: Sendable {
         return order
     }
 
-    /// If tables must be read whole for each step, there are fewer steps.
+    /// Sizes the next step by the bytes that the last step sent. If each step must scan whole tables, the steps get
+    /// larger and fewer.
     private mutating func adapt(to reports: [MoveReport], parts: Int, rows: Int) {
         let sent: Int = reports.reduce(1) { $0 + $1.sentBytes }
         let wanted: Int = max(Self.stepBytes / Self.stepRows * rows, reports.reduce(0) { $0 + $1.scannedBytes } / 8)

@@ -32,7 +32,7 @@ extension AsOf {
 
     package static let forms: String = "It is an epoch, a time such as '2026-01-31 12:00:00+00', or '-5 minutes'."
 
-    /// What SHOW answers.
+    /// The text that SHOW returns.
     package var text: String {
         switch self {
         case .epoch(let epoch): epoch.description
@@ -47,9 +47,9 @@ package enum ReadPoint: Sendable {
     case pinned(PinnedEpoch)
 }
 
-/// A prefix of the log. By the law, it determines the rows of all relations.
+/// A prefix of the log. It determines the rows of all relations, because the same records always give the same rows.
 package struct LogPosition: Hashable, Sendable {
-    /// `.min` for a prefix that was found by its time.
+    /// The epoch that ends here, or `.min` for a prefix that was found by its time.
     package var epoch: Epoch
     package var frontier: Frontier
     /// The last tick below the frontier, in microseconds since 1970. nil if there is none.
@@ -65,9 +65,9 @@ package struct LogPosition: Hashable, Sendable {
     package func hasInput(of other: LogPosition) -> Bool { frontier == other.frontier && clock == other.clock }
 }
 
-/// An epoch that stays readable while somebody has this.
+/// Keeps an epoch readable for as long as somebody holds a reference to this object.
 package final class PinnedEpoch: Sendable {
-    /// Outlives the pin, and tells the node that it has gone.
+    /// Outlives the pin, and tells the node when the pin is gone.
     package final class Lease: Sendable {
         package let isOver: Atomic<Bool> = Atomic(false)
     }

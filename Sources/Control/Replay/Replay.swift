@@ -3,10 +3,12 @@ package import Cluster
 package import Dataflow
 package import Log
 
-/// Computes operators again: from a start, up to an end, whole or for a slice. By the law, that gives one result.
+/// Plans how to compute operators again from past records: from a start up to an end, for all rows or for a slice. The
+/// same records always give the same rows, however they are cut into steps.
 ///
-/// It is a value without I/O, which says what a dataflow installs and what each of its steps reads. The driver runs it on the
-/// workers of the cluster, and ``Replays`` on workers of its own.
+/// It is a value without I/O. Its user installs ``setup`` in a dataflow, and then calls `nextStep` and `finishStep` in
+/// turn. The driver runs a replay on the cluster's workers, as part of a ``Backfill``, and `Replays` runs it on workers
+/// of its own.
 package struct Replay: Sendable {
     package enum Start: Sendable {
         /// The records that the log has. Upsert tables that have lost some take their rows from a snapshot.
@@ -19,7 +21,7 @@ package struct Replay: Sendable {
 
     package typealias Slice = DataflowSetup.Slice
 
-    /// No snapshot has what came of this table's deleted records.
+    /// The error when no snapshot has the state that was computed from this table's deleted records.
     package struct Lost: Error {
         package let table: RelationID
     }

@@ -17,7 +17,8 @@ package struct ReplayCursor: Sendable {
     /// The topics that are read to the end before all others, because their tables are looked up by append time.
     var first: Set<String> = []
 
-    /// Fewer records of a partition are not worth a step. With more, dear rows would hold up checkpoints and moves.
+    /// The fewest records of a partition that are worth a step. With a higher minimum, expensive rows would hold up
+    /// checkpoints and moves.
     private static let stepRecordsMin: Double = 2_048
 
     init(from start: [TopicPartition: Int64], in topics: [ControlState.Topic] = []) {
@@ -29,8 +30,8 @@ package struct ReplayCursor: Sendable {
         finished = start
     }
 
-    /// Begins a step of about a second, with at most `most` records of each partition. Between steps, progress is told
-    /// and memory is counted.
+    /// Begins a step of about a second, with at most `most` records of each partition. Steps are short because progress
+    /// is published and memory is counted between them.
     mutating func advance(until end: Frontier, readAhead: Frontier, most: Int64, now: Instant)
         -> [TopicPartition: SourceBound]
     {
@@ -57,7 +58,7 @@ package struct ReplayCursor: Sendable {
         return bounds
     }
 
-    /// An earlier replay has read from `origin` up to there.
+    /// Continues an earlier replay, which has read from `origin` up to `frontier`.
     mutating func resume(at frontier: Frontier, from origin: Frontier) {
         for partition in position.keys {
             start[partition] = origin[partition]
@@ -77,7 +78,7 @@ package struct ReplayCursor: Sendable {
 
     mutating func stopReading(_ topic: String) { position = position.filter { $0.key.topic != topic } }
 
-    /// How many records it is behind, in the partition where that is most.
+    /// How many records remain up to `end`, in the partition that is furthest behind.
     package func lag(to end: Frontier) -> Int64 { position.reduce(0) { max($0, end[$1.key] - $1.value) } }
 
     /// How many microseconds the rest takes, at the speed of the last step.

@@ -42,7 +42,8 @@ package struct ReplayStarts: Sendable {
 }
 
 extension ControlState {
-    /// Each topic has only the tables whose sources are among the nodes.
+    /// Returns the topics that these operators read. Each topic has only the tables whose sources are among the
+    /// operators.
     package func topics(readBy nodes: [GraphNode]) -> [Topic] {
         let sources: [GraphNode] = nodes.filter { if case .source = $0.kind { true } else { false } }
         let ids: Set<OperatorID> = Set(sources.map(\.id))

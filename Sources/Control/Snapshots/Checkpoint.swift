@@ -6,14 +6,14 @@ internal import Log
 package struct Checkpoint: Hashable, Sendable, Codable {
     /// The ``Backfill/names``, each with its ``ControlState/number(ofBuild:)``.
     var relations: [RelationID: Int64]
-    /// A hash of its operators, and one of the vnodes' owners.
+    /// A hash of the backfill's operators, and a hash of the vnodes' owners.
     var graph: Int64
     var owners: Int64
     var spread: [OperatorID]
     var progress: Progress
-    /// Its epochs are the numbers of steps.
+    /// The checkpoint's files. The manifest has the numbers of steps in place of epochs.
     package var manifest: SnapshotManifest
-    /// No backfill goes on from one that lacks these.
+    /// A backfill continues only from a checkpoint that has both a purpose and a place.
     var purpose: Purpose?
     var place: Position?
 
@@ -40,7 +40,8 @@ package struct Checkpoint: Hashable, Sendable, Codable {
 }
 
 extension ControlState {
-    /// A relation's place in the order of creation, or the number of a partial replay's record. nil if it is not wanted.
+    /// Returns the number that identifies a build: a relation's sequence number, or the number of a partial replay's
+    /// record. Returns nil if the build is no longer wanted.
     func number(ofBuild name: RelationID) -> Int64? {
         if let relation: Relation = catalog[name] { return suspended[name] == nil ? relation.sequence : nil }
         return catalog.releases.replays.first { $0.ids.map(PartialReplays.progressName).contains(name) }

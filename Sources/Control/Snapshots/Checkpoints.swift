@@ -3,12 +3,15 @@ internal import Cluster
 internal import Dataflow
 internal import Log
 
-/// Decides when backfills write checkpoints, and which one a backfill goes on from.
+/// Decides when backfills write checkpoints, and which checkpoint a backfill continues from, so that a failure or a
+/// move does not lose a long backfill's work.
 ///
-/// A checkpoint outlives its generation once a snapshot names it. Workers write only one of these at a time.
+/// `admit` is called before a backfill begins, `advance` between its steps, and `written` when a checkpoint's files are
+/// stored. Workers write only one checkpoint at a time. A checkpoint outlives its generation once a snapshot names it.
 struct Checkpoints: Sendable {
     private(set) var saved: [Checkpoint] = []
-    /// Set while vnodes wait to move. Backfills that have a checkpoint begin only after that, and so do those of these relations.
+    /// Set while vnodes wait to move. Backfills that have a checkpoint, and backfills of the relations in this set,
+    /// begin only after the move.
     var held: Set<RelationID>?
     private var writing: (dataflow: DataflowID, began: Instant, isOrdered: Bool)?
     private var dataflows: [DataflowID: Schedule] = [:]
@@ -20,11 +23,13 @@ struct Checkpoints: Sendable {
         var files: [Epoch] = []
     }
 
-    /// A checkpoint also has the rows that imports have given. If a worker has spent fewer microseconds on each, it saves no time.
+    /// The least work per imported row, in microseconds of one worker, that makes a checkpoint worthwhile. A checkpoint
+    /// must store these rows too, so with less work it saves no time.
     private static let importedRowTime: Int64 = 4
-    /// A backfill works so many times as long as its last checkpoint took. They also get rarer with its age, so their files stay few.
+    /// Between checkpoints, a backfill works at least this many times as long as the last one took. Checkpoints also
+    /// get rarer as the backfill ages, so their files stay few.
     private static let workShare: Int64 = 10
-    /// A move waits so many microseconds for a new backfill, because most are short.
+    /// How many microseconds a move lets a new backfill run before it asks for a checkpoint. Most backfills end sooner.
     private static let shortTime: Int64 = 1_000_000
 
     var isWriting: Bool { writing != nil }
@@ -52,13 +57,13 @@ struct Checkpoints: Sendable {
         }
     }
 
-    // MARK: Going on
+    // MARK: Resuming
 
     private func checkpoint(of names: Set<RelationID>) -> Checkpoint? {
         saved.first { Set($0.relations.keys) == names }
     }
 
-    /// The same change with the slice of its checkpoint, or at that one's dataflow of a sink.
+    /// Returns the change with what its checkpoint remembers: the slice, and how far a sink's dataflows had come.
     func resuming(_ change: Activation) -> Activation {
         guard case .build(let ids, _) = change.change, change.departed == nil,
             let purpose: Checkpoint.Purpose = checkpoint(of: Set(ids))?.purpose
@@ -137,7 +142,8 @@ struct Checkpoints: Sendable {
 
     // MARK: Writing
 
-    /// Between two steps of a backfill. Returns true if it must wait for a checkpoint.
+    /// Begins or completes a checkpoint between two steps of a backfill, if one is due. Returns true if the backfill
+    /// must wait for it.
     ///
     /// - Parameter isFree: false while a snapshot is written or wanted.
     mutating func advance(_ backfill: inout Backfill, isFree: Bool, _ dataflow: MainDataflow, _ pass: inout Pass)
@@ -196,6 +202,7 @@ struct Checkpoints: Sendable {
                 files: files), purpose: backfill.purpose, place: backfill.place)
     }
 
+    /// Takes the result of writing a checkpoint, and schedules the next one.
     /// - Parameter made: nil if the files could not be written. The backfill then goes on without further checkpoints.
     mutating func written(_ made: Checkpoint?, by backfill: inout Backfill, interval: Int64, now: Instant) {
         let took: Int64 = now - (writing.take()?.began ?? now)

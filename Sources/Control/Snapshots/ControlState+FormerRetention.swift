@@ -1,7 +1,7 @@
 internal import Dataflow
 
 extension ControlState {
-    /// How long a topic's records are kept now, in microseconds. nil for ever.
+    /// Returns how long a topic's records are kept now, in microseconds, or nil if they are kept for ever.
     ///
     /// While a release that has shortened the retention can be rolled back, the former one holds, unless a later
     /// change has shortened it further.

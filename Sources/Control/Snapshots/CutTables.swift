@@ -3,12 +3,14 @@ package import Dataflow
 package import Log
 internal import Reading
 
-/// Tables whose first records were deleted. What was made of these records is in snapshots only.
+/// Answers what can still be built from *cut* tables, whose first records were deleted. The state that was computed
+/// from these records exists only in snapshots.
 ///
-/// A later view begins with the records that are left, and with all rows of an upsert table. No more records are deleted
-/// until every kept snapshot has that view. So until then, it can be built again with the same rows.
+/// A view that is created later begins with the records that are left, and with all rows of an upsert table. No more
+/// records are deleted until every kept snapshot has that view, so until then the view can be built again with the same
+/// rows.
 extension ControlState {
-    /// Whether a start needs a snapshot.
+    /// Whether a table that somebody needs has lost records, so that a start needs a snapshot.
     package var hasCutTables: Bool { orderedTopics.contains(where: needsSnapshot) }
 
     func needsSnapshot(_ topic: Topic) -> Bool {
@@ -28,7 +30,7 @@ extension ControlState {
         if let schema: TableSchema = catalog[table]?.schema { schema } else { nil }
     }
 
-    /// Whether anybody counts on what came of the table's deleted records.
+    /// Whether any rows depend on the table's deleted records.
     private func isNeeded(table id: RelationID) -> Bool {
         if let schema = schema(of: id), !schema.primaryKey.isEmpty,
             schema.retention != nil || !reads(stored: schema.topic)
@@ -46,9 +48,8 @@ extension ControlState {
             ?? cutTable(neededBy: missing(ids.subtracting(idle), beside: idle), catalog)
     }
 
-    /// The same for operators, whose inputs are in `catalog`.
-    ///
-    /// - Parameter successors: relations that take the versions of tables from their former selves.
+    /// Returns a table whose deleted records these operators would need. Their inputs are in `catalog`.
+    /// - Parameter successors: relations that take the row versions of tables from their own former versions.
     package func cutTable(
         neededBy nodes: [GraphNode], _ catalog: CatalogState, besides successors: Set<RelationID> = []
     )
@@ -76,7 +77,8 @@ extension ControlState {
         tables.filter { isCut($0) && schema(of: $0)?.primaryKey.isEmpty == false }
     }
 
-    /// The snapshots behind which these tables can read on, the newest last.
+    /// Returns the snapshots that have these tables' rows, and after which the log has all their records, the newest
+    /// last.
     package func snapshots(withRowsOf tables: Set<RelationID>) -> [(epoch: Epoch, frontier: Frontier)] {
         snapshots.compactMap { snapshot in
             guard let frontier = Frontier(token: snapshot.frontier) else { return nil }
@@ -92,8 +94,9 @@ extension ControlState {
         }
     }
 
-    /// The snapshot from which these tables take their rows, which is usually the newest one. But the rows of a former version get
-    /// only the default of an added column. So a table that must take these takes the oldest, and finds the values in the records behind.
+    /// Chooses the snapshot from which these tables take their rows, which is usually the newest. But the rows of a
+    /// former version get only the default value of an added column. A table that must take such rows therefore takes
+    /// the oldest snapshot, and finds the values in the records after it.
     fileprivate func bestSnapshot(among epochs: [Epoch], for tables: Set<RelationID>) -> Epoch? {
         let given: [SnapshotManifest] = snapshots.filter { epochs.contains($0.epoch) }
         let widened: [Relation] = tables.compactMap { catalog[$0] }.filter(\.addsColumns)
@@ -119,7 +122,7 @@ extension Relation {
 }
 
 extension ControlState.Topic {
-    /// How long the log keeps a record, in microseconds. nil for ever.
+    /// How long the log keeps a record, in microseconds, or nil if it keeps records for ever.
     package var retention: Int64? {
         let all = tables.compactMap(\.schema.retention)
         return all.count == tables.count ? all.max() : nil
@@ -130,7 +133,7 @@ extension ControlState.Topic {
         trimmed.isEmpty ? table.first : table.first.merging(trimmed, uniquingKeysWith: max)
     }
 
-    /// What a reader that begins there must know of the records before.
+    /// Returns what a reader that begins at ``start(of:)`` must know of the deleted records, by partition.
     package func known(of table: Table) -> [Int: SourceReport]? {
         var known: [Int: SourceReport] = [:]
         for number in 0..<partitionCount where table.highest?[number] != nil || table.origins?[number] != nil {
@@ -146,15 +149,15 @@ extension ControlState.Topic {
 }
 
 extension ControlState.Topic.Table {
-    /// Where its records begin in each partition, whether they are still there or not.
+    /// Where the table's records begin in each partition, whether they are still there or not.
     package var first: [Int: Int64] {
         schema.amendments == nil ? start : start.merging(schema.truncatedBelow, uniquingKeysWith: max)
     }
 }
 
 extension DataflowSetup {
-    /// Lets those of the upsert tables whose first records are gone begin with a snapshot below `frontier`.
-    /// Those to `avoid` come last. Returns one of the tables if there is no such snapshot.
+    /// Makes the upsert tables whose first records are gone begin with a snapshot below `frontier`. The snapshots in
+    /// `avoid` are tried last. Returns one of these tables if there is no such snapshot.
     mutating func takeRows(
         of tables: Set<RelationID>, in dataflow: DataflowID, below frontier: Frontier, avoid: Set<Epoch>,
         _ controlState: ControlState

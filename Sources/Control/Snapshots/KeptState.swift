@@ -3,7 +3,8 @@ internal import Cluster
 package import Dataflow
 package import Log
 
-/// Relations that the newest snapshot lacks, such as suspended views, keep their state in the last ones that have them.
+/// Decides which snapshots must be kept. A relation that the newest snapshot lacks, such as a suspended view, has its
+/// state only in the last snapshots that contain it.
 extension ControlState {
     /// The epochs of the snapshots that are no longer kept once `made` is. See ``SnapshotManifest/expired(_:last:retention:)``.
     package func expiredSnapshots(after made: SnapshotManifest, last: Int?) -> [Epoch] {
@@ -13,10 +14,11 @@ extension ControlState {
         }
     }
 
-    /// Relations that `newest` lacks, each under the epochs of the last `count` snapshots that have it. The very last
-    /// one may be damaged.
+    /// Returns the snapshots to keep for relations that `newest` lacks, each with a relation that needs it. Up to
+    /// `count` are kept for a relation, because the very last may be damaged.
     ///
-    /// Such a snapshot holds up all retentions. So if there is one, relations that can be computed again do not count.
+    /// Such a snapshot holds up every retention. So if any table has a retention, relations that can be computed again
+    /// keep no snapshot.
     package func lastCopies(beside newest: SnapshotManifest, count: Int = 3) -> [Epoch: Relation] {
         var found: [Epoch: Relation] = [:]
         for relation in catalog.ordered.reversed() where !newest.keeps(relation) {
@@ -57,7 +59,8 @@ extension ControlState {
 
     package func readsCutTable(_ name: RelationID) -> Bool { tables(under: name).contains { isCut($0.id) } }
 
-    /// Why it cannot be found out what was written before a new sink. nil if it can, or if it follows no other.
+    /// Returns why a new version of a sink cannot find out what was written before it. Returns nil if it can, or if it
+    /// follows no other version.
     package func obstacle(toFollowing sink: Relation) -> String? {
         guard let inputs = sink.history?.inputs, let input = inputs.last, seeds(of: input) == nil,
             !sink.inheritsAllState,
@@ -74,7 +77,7 @@ extension ControlState {
         input.tables?.allSatisfy { $0.deployment.relation.schema.flatMap { topics[$0.topic]?.trimmed } == [:] } == true
     }
 
-    /// Why the tables must stay that a change drops. nil if they may go.
+    /// Returns why the tables that a change drops must stay, or nil if they may go.
     ///
     /// - Parameter hasDeparted: whether a sink no longer needs its former input.
     package func obstacle(toDroppingTablesFor after: ControlState, hasDeparted: (Relation) -> Bool) -> String? {
@@ -108,7 +111,7 @@ extension ControlState {
         return nil
     }
 
-    /// Those of the relations that a dataflow can take from a snapshot.
+    /// Returns the relations among `names` that a dataflow can restore from a snapshot.
     package func resumable(_ names: Set<RelationID>) -> Set<RelationID> {
         names.filter { name in
             guard let relation = catalog[name] else { return false }
@@ -119,11 +122,11 @@ extension ControlState {
 }
 
 extension SnapshotManifest {
-    /// The place in the order of creation under which it has a relation: for a sink, that may be the place of a former
-    /// input. nil if it does not have it.
+    /// Returns the sequence number under which this snapshot has a relation, or nil if it lacks the relation. For a
+    /// sink, that may be the number of a former input.
     func input(of relation: Relation) -> Int64? { inputThen(of: relation).flatMap { without.contains($0) ? nil : $0 } }
 
-    /// The same, also if it lacks the relation's state.
+    /// Returns the sequence number that a relation had at this snapshot, even if the snapshot lacks its state.
     package func inputThen(of relation: Relation) -> Int64? {
         ((relation.history?.inputs.map(\.sequence) ?? []) + [relation.sequence]).last { $0 >> 16 <= controlVersion }
     }
@@ -142,7 +145,7 @@ extension DataflowSetup {
         let before = Set(content.spread).intersection(nodes.map(\.id))
         let move = content.owners == owners ? StateMove([]) : StateMove(nodes)
         let needed = before.union(move.spread).subtracting(move.bound.isEmpty ? refilledNodes : [])
-        // Nothing of a departure stays but the sink's changes, which are netted.
+        // A departure keeps nothing but the sink's net changes, so its rows may lie on any worker.
         if copies?.departure != nil { spread = needed }
         guard move.bound.isEmpty, needed.isSubset(of: spread ?? []) else {
             throw CoordinationError(
@@ -168,7 +171,7 @@ extension DataflowSetup {
 }
 
 extension SnapshotContent {
-    /// What it says of a former version also holds for this one.
+    /// Copies what the snapshot says of a former version to its successor `id`.
     fileprivate mutating func add(_ successor: Inheritance, as id: RelationID) {
         spread += successor.operators.filter { spread.contains(OperatorID($0.value)) }.keys.map { OperatorID($0) }
         // A table that has borrowed its rows has judged its records itself.

@@ -10,9 +10,8 @@ struct SnapshotChain: Hashable, Sendable, Codable {
     var wholeBytes: Int = 0
     var moreBytes: Int = 0
 
-    /// The same for the next generation.
-    ///
-    /// - Parameter formers: for each of its workers, the number that it has now. nil if it joins.
+    /// Returns this chain as the next generation's workers see it.
+    /// - Parameter formers: for each worker of the next generation, the number that it has now, or nil if it joins.
     func handedOver(to formers: [Int?], _ controlState: ControlState) -> SnapshotChain {
         guard let last: SnapshotManifest = controlState.snapshots.last, last.epoch == files.first else {
             return SnapshotChain()
@@ -45,7 +44,7 @@ extension SnapshotChain {
 }
 
 extension SnapshotManifest {
-    /// An earlier generation, whose files it adds to.
+    /// An earlier generation whose files the snapshot adds to.
     package struct Run: Hashable, Sendable, Codable {
         package var name: String
         /// The epoch of its last files.
@@ -54,6 +53,6 @@ extension SnapshotManifest {
         package var workers: [Int]
     }
 
-    /// nil if its own generation has written the files of that epoch.
+    /// Returns the earlier generation that wrote the files of an epoch, or nil if the snapshot's own generation did.
     func earlierRun(of epoch: Epoch) -> Run? { earlier?.last { epoch <= $0.last } }
 }

@@ -3,53 +3,55 @@ internal import Cluster
 internal import Dataflow
 package import Log
 
-/// Decides when a snapshot begins, and whether it is whole or adds to the ones before. It is pure and has no clock of
-/// its own.
+/// Decides when a snapshot begins, and whether it is whole or adds to earlier ones. Snapshots shorten the replay after
+/// a restart, but writing them takes time from the workers.
 ///
-/// A snapshot begins with an epoch, so without input there is none. One follows the other.
-/// The state at the end of an epoch's step is written in the background. It counts once the epoch is committed and the
-/// control log has the manifest.
+/// The ``Pipeline`` calls `order` when an epoch begins, `save` when it is committed, and `saved` with the result. The
+/// state at the end of that epoch's step is written in the background, and counts once the control log has its
+/// manifest. A snapshot always begins with an epoch, so without input there is none unless one is requested. Only one
+/// is written at a time. This value does no I/O, and is given the time.
 package struct SnapshotClock: Sendable {
-    /// The shortest time between two, in microseconds. nil to make none.
+    /// The shortest time between two snapshots, in microseconds, or nil to make none.
     private let interval: Int64?
-    /// The next epoch has one, because the relations have changed.
+    /// Whether a snapshot is due before the interval is over, because the relations have changed.
     private var isDue = false
-    /// An operator waits for one.
+    /// Whether somebody, such as an operator, waits for a snapshot.
     private(set) var isWanted = false
 
-    /// One of the files was found damaged, so nothing more is added to them.
+    /// Whether a file of the chain was found damaged, so that nothing more may be added to the chain.
     private(set) var isDamaged = false
-    /// From then until a snapshot without these files is saved.
+    /// True from the discovery of damage until a snapshot without the damaged files is saved.
     private(set) var isInDoubt: Bool = false
     /// The epoch whose state is being written. nil if none is.
     package private(set) var epoch: Epoch?
     private(set) var chain = SnapshotChain()
     private var nextRewrite: Instant = Instant(microseconds: 0)
     private var next = Instant(microseconds: 0)
-    /// When one may begin because of a change.
+    /// The earliest time at which a change may cause a snapshot.
     private var soon = Instant(microseconds: 0)
     private var began = Instant(microseconds: 0)
-    /// Until then none begins, so that a move gets at least half of the time.
+    /// No snapshot begins before this time, so that a move gets at least half of the time.
     private var restsUntil: Instant?
-    /// When the snapshot begins that has made way for a release, even without input.
+    /// When a snapshot that was postponed for a release begins, even without input.
     private(set) var postponedUntil: Instant?
     private var failures: Int64 = 0
-    /// How many relations had come when the last one began.
+    /// How many relations had been activated when the last snapshot began.
     private var activations: Int = 0
 
     /// Cold state is written anew once a day, so that one bad block does not spoil the snapshots of all days.
     private static let rewriteInterval: Int64 = 86_400_000_000
-    /// So many files of a worker at most. A start reads them all.
+    /// The most files that one worker's chain may have. A start reads them all.
     private static let filesMax = 64
     /// The fewest microseconds from one snapshot to the next one that a change causes. Beside many relations, the pause is
     /// `pausePerRelation` for each of them instead, because a snapshot visits all relations.
     private static let changeInterval: Int64 = 1_000_000
-    /// After failures, the interval grows up to 2 to the power of this many times.
+    /// Each failure doubles the interval, up to this many times.
     private static let delayMost: Int64 = 5
 
-    /// A snapshot visits all relations. So it is due only once one in so many is new.
+    /// New relations make a snapshot due only once one in this many is new, because a snapshot visits all relations.
     private static let relationsPerChange: Int = 200
-    /// Each relation beyond so many delays the next snapshot by `pausePerRelation` microseconds, so that workers keep up.
+    /// Each relation beyond this many delays the next snapshot by `pausePerRelation` microseconds, so that workers keep
+    /// up.
     private static let manyRelations: Int = 5_000
     private static let pausePerRelation: Int64 = 5_000
 
@@ -58,7 +60,8 @@ package struct SnapshotClock: Sendable {
     /// Whether snapshots are made at all, and the last one has not failed.
     var isWorking: Bool { interval != nil && failures == 0 }
 
-    /// The workers have the state of the last recorded epoch, and have nothing written yet.
+    /// Starts the schedule after a recovery, when the workers have the state of the last recorded epoch and have
+    /// written nothing yet.
     mutating func begin(from start: SnapshotStart?, _ dataflow: inout MainDataflow, _ pass: inout Pass) {
         guard let interval else { return }
         (next, nextRewrite) = (pass.now + interval, pass.now + Self.rewriteInterval)
@@ -67,14 +70,14 @@ package struct SnapshotClock: Sendable {
         if let start, start.handover == nil, start.hasSameWorkers {
             chain = SnapshotChain(continuing: start.manifest, pass.controlState)
         }
-        // After a long replay, there is one even without input, so that the next start is short.
+        // After a long replay, a snapshot is made even without input, so that the next start is short.
         let reached = dataflow.catchUp.reached
         let restored = dataflow.catchUp.restored
         let replayed: Int64 = reached.offsets.reduce(0) { $0 + $1.value - restored[$1.key] }
         if replayed > dataflow.settings.limits.recordsMax { request(&dataflow, &pass) }
     }
 
-    /// The next epoch has one, and begins even without input.
+    /// Asks for a snapshot with the next epoch, and makes that epoch begin even without input.
     mutating func request(_ dataflow: inout MainDataflow, _ pass: inout Pass) {
         isWanted = true
 
@@ -109,7 +112,7 @@ package struct SnapshotClock: Sendable {
         isInDoubt = true
     }
 
-    /// What the step of the epoch that begins does for a snapshot. nil for nothing.
+    /// Returns the snapshot order for the epoch that is beginning, or nil if it makes no snapshot.
     mutating func order(_ dataflow: MainDataflow, _ pass: Pass) -> SnapshotOrder? {
         let epoch = dataflow.clock.epoch
         let now = pass.now
@@ -127,7 +130,7 @@ package struct SnapshotClock: Sendable {
         let pause = Int64(max(0, dataflow.activeSince.count - Self.manyRelations)) * Self.pausePerRelation
         next = now + (pause + interval << min(failures, Self.delayMost))
         soon = now + max(Self.changeInterval, Int64(dataflow.activeSince.count) * Self.pausePerRelation)
-        // So that at most twice the state is written, and read by a start.
+        // A new chain begins when the additions outgrow the state, so that a start reads at most twice the state.
         if chain.files.count >= Self.filesMax || chain.moreBytes > chain.wholeBytes || isDamaged {
             chain = SnapshotChain(coldSince: chain.coldSince)
         }
@@ -148,7 +151,7 @@ package struct SnapshotClock: Sendable {
         pass.effects.append(.save(manifest(dataflow, pass.controlState, unfit: unfit()), dataflow.snapshotContent))
     }
 
-    /// What the main dataflow has at the committed epoch.
+    /// Describes the state that the main dataflow has at the committed epoch.
     func manifest(_ dataflow: MainDataflow, _ controlState: ControlState, unfit: Set<RelationID>) -> SnapshotManifest {
         let committed = dataflow.committed
         let without: [Relation] = controlState.catalog.ordered.filter { relation in
@@ -175,7 +178,8 @@ package struct SnapshotClock: Sendable {
         return manifest
     }
 
-    /// The snapshot is in the control log, with so many bytes. nil if it failed: then the next one is whole.
+    /// Takes the result of saving a snapshot. `written` is its size in bytes, or nil if saving failed, in which case
+    /// the next snapshot is whole.
     mutating func saved(bytes written: Int?, grown: Int, _ dataflow: inout MainDataflow, _ pass: inout Pass) {
         epoch = nil
         // Vnodes move only between two snapshots.

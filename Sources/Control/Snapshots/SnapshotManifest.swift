@@ -9,15 +9,15 @@ package import Reading
 /// What only a start needs is a file of its own beside them: ``SnapshotContent``.
 package struct SnapshotManifest: Hashable, Sendable, Codable {
     package var epoch: Epoch
-    /// As a token.
+    /// The frontier of the epoch, as a token.
     package var frontier: String
     /// The last tick below the frontier. nil before the first.
     package var clock: Int64?
-    /// The control version of the relations that it has.
+    /// The control version whose relations the snapshot has.
     package var controlVersion: Int64
-    /// Relations of that version that it does not have: their places in the order of creation.
+    /// The sequence numbers of the relations of that version that the snapshot lacks.
     package var without: [Int64]
-    /// The epochs whose files it needs, its own first. Each adds to the one behind it.
+    /// The epochs whose files the snapshot needs, its own first. Each adds to the next one in the list.
     package var files: [Epoch]
     /// ``SnapshotChain/wholeBytes`` and ``SnapshotChain/moreBytes`` before this snapshot was written. A start needs them to add
     /// to this snapshot. They are nil in snapshots of release 0.6.0, so the first snapshot after a start from such a one is whole.
@@ -27,15 +27,16 @@ package struct SnapshotManifest: Hashable, Sendable, Codable {
     package var coldSince: Epoch?
     /// The generations that have handed their state over since the oldest of those epochs, the newest first. nil for none.
     package var earlier: [Run]?
-    /// How far backfills were. These files stay only while it is the newest snapshot. nil for none.
+    /// The checkpoints of running backfills, or nil if there are none. Their files stay only while this is the newest
+    /// snapshot.
     package var checkpoints: [Checkpoint]?
     /// The views and tables that it lacks because they borrowed the rows of their other versions, and how each gets its state from that
     /// version. nil for none.
     package var loans: [RelationID: Inheritance]?
 
-    // Whoever writes it adds this.
+    // The writer of the snapshot fills in the properties below.
 
-    /// The names of those files. nil for none.
+    /// The names of the files of cold state, or nil if there are none.
     package var cold: [String]?
     /// The text that begins the files' names, and the number of the epochs' writer.
     package var run = ""
@@ -44,9 +45,9 @@ package struct SnapshotManifest: Hashable, Sendable, Codable {
     package var workers = 0
     /// What was written for this snapshot, without the files that it adds to.
     package var bytes = 0
-    /// When, in microseconds since 1970.
+    /// When the snapshot was made, in microseconds since 1970.
     package var time: Int64 = 0
-    /// When an operator brought it back. nil if nobody did.
+    /// When an operator imported the snapshot, or nil if it was not imported.
     package var imported: Int64?
 
     package init(
@@ -56,13 +57,14 @@ package struct SnapshotManifest: Hashable, Sendable, Codable {
         (self.controlVersion, self.without, self.files) = (controlVersion, without, files)
     }
 
-    /// Whether it has the relation's state.
+    /// Whether the snapshot has the relation's own state.
     package func has(_ relation: Relation) -> Bool {
-        // A relation's place begins with the offset of its record.
+        // The upper bits of a relation's sequence number are the offset of the record that created it.
         relation.sequence >> 16 <= controlVersion && !without.contains(relation.sequence)
     }
 
-    /// Whether the relation can go on from it without any earlier record, be it with the state of its other version.
+    /// Whether the relation can continue from this snapshot without any earlier record, with its own state or with that
+    /// of the version that it borrowed from.
     package func keeps(_ relation: Relation) -> Bool { has(relation) || loans?[relation.id] != nil }
 
     /// Per worker, the files with its state: the newest first.
@@ -78,14 +80,14 @@ package struct SnapshotManifest: Hashable, Sendable, Codable {
         }
     }
 
-    /// All files that it needs.
+    /// All files that the snapshot needs.
     package var allFiles: [String] {
         [SnapshotFile.Owner(run: run, epoch: epoch, worker: -1).file] + stateFiles.flatMap { $0 } + (cold ?? [])
     }
 }
 
 extension SnapshotManifest {
-    /// Daily ones stay for a week unless tables have a retention, and a month at most.
+    /// Daily snapshots stay for a week unless tables have a retention, and for a month at most.
     private static let (keptDays, keptDaysMax): (Int64, Int64) = (7, 31)
 
     /// The epochs of snapshots that are no longer kept: all but the `last` ones, and the newest of each of the last days.
@@ -137,11 +139,11 @@ package struct SnapshotContent: Hashable, Sendable, Codable {
 }
 
 extension ControlRecord {
-    /// A snapshot counts from here on, and others no longer do.
+    /// Registers a new snapshot, or gives up old ones, or both.
     package struct Snapshot: Hashable, Sendable, Codable {
         /// See ``Change/author``.
         package var author: Incarnation?
-        /// nil if others only go.
+        /// The new snapshot, or nil if the record only gives up old ones.
         package var made: SnapshotManifest?
         /// The epochs of snapshots that are no longer kept.
         package var gone: [Epoch]
@@ -155,13 +157,14 @@ extension ControlRecord {
     package struct Trim: Hashable, Sendable, Codable {
         /// See ``Change/author``.
         package var author: Incarnation?
-        /// As a frontier's token.
+        /// The offsets, as a frontier's token.
         package var below: String
         /// The append time of the newest of these records.
         package var time: Int64?
-        /// Their highest event times, by table and partition. nil if no table has late records.
+        /// The highest event times of the deleted records, by table and partition. It is nil if no table has late
+        /// records.
         package var highest: [RelationID: [Int: Int64]]?
-        /// Their origins, where they had marks.
+        /// The origins of the deleted records, where these had origin markers.
         package var origins: [RelationID: [Int: Origins]]?
 
         package init(below: Frontier, author: Incarnation? = nil) { (self.below, self.author) = (below.token, author) }

@@ -13,7 +13,8 @@ package struct SnapshotStart: Sendable {
     package private(set) var source: SnapshotSource
     /// Whether each worker has the same vnodes as the worker with its number had in the snapshot.
     let hasSameWorkers: Bool
-    /// nil unless the state is in the memory of workers that have paused.
+    /// The handover that the generation continues from. It is nil unless the state is in the memory of workers that
+    /// have paused.
     package private(set) var handover: Handover?
 
     /// - Parameters:

@@ -1,9 +1,13 @@
 package import Cluster
 
-/// Which transaction has the lock of each topic, and which ones wait. It is a value without I/O.
+/// Lets one transaction at a time write to a topic, by tracking who holds each topic's lock and who waits for it. It is
+/// a value without I/O.
 ///
-/// It belongs to one writer of the log, and ends with it. A lock is known by the ticket of its request, so no later table
-/// takes it for one of its own.
+/// A transaction calls `request` for each topic, gets its ticket from `grant`, and appends between `beginCommit` and
+/// `endCommit`. A request that would deadlock is refused.
+///
+/// The table belongs to one writer of the log, and ends with that writer. A lock is identified by the ticket of its
+/// request, so a later table never mistakes it for one of its own.
 package struct LockTable: Sendable {
     /// A transaction. `node` is nil for those of the driver's node.
     package struct Holder: Hashable, Sendable {
@@ -24,9 +28,9 @@ package struct LockTable: Sendable {
     }
 
     private var locks: [String: Request] = [:]
-    /// The one that has waited longest comes first.
+    /// The waiting requests, with the one that has waited longest first.
     private var waiting: [Request] = []
-    /// They keep their locks until the log has answered.
+    /// The transactions whose appends are under way. They keep their locks until the log has answered.
     private var committing: Set<Holder> = []
 
     package init() {}
@@ -84,7 +88,8 @@ package struct LockTable: Sendable {
         has(tickets) && committing.insert(holder).inserted
     }
 
-    /// The log has taken or refused the append. If it does not say which, the whole table must end instead.
+    /// Releases a transaction's locks after the log has taken or refused its append. If the outcome is unknown, the
+    /// whole table must be discarded instead.
     package mutating func endCommit(of holder: Holder) {
         committing.remove(holder)
         release { $0 == holder }

@@ -18,22 +18,23 @@ package enum WriteRequest: Sendable, Equatable, Codable {
         }
     }
 
-    // To the driver.
+    // The requests below go to the driver.
 
-    /// Waits for a moment at most. `since` is when the transaction began to wait, or nil if it does not wait.
+    /// Asks for a topic's lock, and waits only briefly. `since` is when the transaction began to wait, or nil if it
+    /// does not wait.
     case take(holder: UInt64, topic: String, held: Tickets, since: Int64?)
     /// Brings the first parts of a commit that is too large for one message.
     case stage(holder: UInt64, held: Tickets, parts: [Part])
-    /// `count` is the number of all parts.
+    /// Commits the staged parts and these `parts`. `count` is the number of all parts.
     case commit(holder: UInt64, held: Tickets, parts: [Part], count: Int)
     case release(holder: UInt64)
     case draw(draw: NumberDraw)
     /// What the workers have last reported of the partitions of a table.
     case reports(table: RelationID)
 
-    // To any node.
+    // The requests below go to any node.
 
-    /// Is the transaction still there?
+    /// Asks whether the transaction is still open.
     case isOpen(holder: UInt64)
     /// Returns when queries see this frontier, this version of the catalog, and the rows of these relations.
     case reach(frontier: String, version: Int64, relations: [RelationID])
@@ -41,8 +42,9 @@ package enum WriteRequest: Sendable, Equatable, Codable {
     case holdPushes(holder: UInt64, topics: [String])
 }
 
+/// The answer to a ``WriteRequest``.
 package enum WriteAnswer: Sendable, Equatable, Codable {
-    /// `frontier` covers all that earlier holders have written.
+    /// The lock is granted. `frontier` covers all that earlier holders have written.
     case granted(ticket: UInt64, frontier: String)
     case deadlock
     case appended(result: AppendResult)
@@ -60,9 +62,9 @@ package struct NumberDraw: Sendable, Equatable, Codable {
     package let span: Int64
     /// The first number, if none was drawn before.
     package var start: Int64?
-    /// Whether ``start`` counts even if some were.
+    /// Whether ``start`` applies even if numbers were drawn before.
     package var restarts: Bool = false
-    /// From one number to the next. Numbers that are skipped after a restart keep to it.
+    /// The difference between one number and the next. A restart skips numbers in multiples of it.
     package var step: Int64?
 
     package init(table: RelationID, column: String, span: Int64) {
