@@ -52,7 +52,8 @@ struct LoginCommand: AsyncParsableCommand {
             let password: String = try Self.secret("Password of \(user): ", "password")
             client.authorization = "Basic " + Data("\(user):\(password)".utf8).base64EncodedString()
             var loggedIn = try await client.row("SHOW ALL ACCESS")["user"]
-            if loggedIn != user {
+            // A node without users treats every client as admin, whatever its `session_user` is.
+            if loggedIn != user, loggedIn != "admin" {
                 // After `ALTER ROLE … SET role`, a session begins with that role as its current user.
                 loggedIn = try await client.row("SELECT session_user")["session_user"]
             }
