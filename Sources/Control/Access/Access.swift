@@ -3,7 +3,7 @@ package import Dataflow
 /// What a role can be granted. The texts are stored.
 package enum Right: String, Hashable, Sendable, Codable, CaseIterable {
     case select, insert, update, delete, execute
-    /// To read what a relation had earlier, as far as `select` shows it.
+    /// The right to read a relation's earlier rows, as far as `select` shows them.
     case history
     case create, files, addresses, secrets
     // Only ready-made roles have these.
@@ -13,22 +13,24 @@ package enum Right: String, Hashable, Sendable, Codable, CaseIterable {
     package static let ofRelations: [Right] = ofRows + [.execute, .history]
 }
 
+/// One right on one object, as a role holds it.
 package struct Grant: Hashable, Sendable, Codable {
     package var right: Right
-    /// The id of a relation or a schema, or where a secret is. nil for all; for `create`, that is `public` and new schemas.
+    /// The id of a relation or a schema, or the location of a secret. Nil stands for all objects; for `create`, that
+    /// means `public` and new schemas.
     package var object: String?
-    /// nil for all columns.
+    /// The column that the right is limited to, or nil for all columns.
     package var column: String?
-    /// Set if it is not the right itself, but the option to grant it.
+    /// Set if this is not the right itself, but the option to grant it.
     package var isOption: Bool?
-    /// The role that has granted it by its grant option. nil for the owner or an administrator.
+    /// The role that made this grant by its grant option, or nil if the owner or an administrator made it.
     package var grantor: String?
 
     package init(_ right: Right, on object: String? = nil, column: String? = nil) {
         (self.right, self.object, self.column) = (right, object, column)
     }
 
-    /// The option to grant it.
+    /// The option to grant this right.
     package var option: Grant {
         var option: Grant = self
         option.isOption = true
@@ -41,10 +43,10 @@ package struct Grant: Hashable, Sendable, Codable {
         return grant
     }
 
-    /// Whether nodes before ``WireVersions/finerRights`` cannot judge it.
+    /// Whether the grant needs nodes of at least ``WireVersions/finerRights``.
     package var isFiner: Bool { column != nil || isOption != nil || grantor != nil }
 
-    /// The options of which one is needed to grant it.
+    /// The grant options that allow a role to make this grant. One of them is enough.
     var neededOptions: [Grant] {
         [Grant(right, on: object, column: column).option, Grant(right, on: object).option]
     }
@@ -58,11 +60,11 @@ package enum RoleLimit: String, Hashable, Sendable, Codable, CodingKeyRepresenta
     case cpu
 
     package var isSize: Bool { [.memory, .viewMemory, .viewDisk].contains(self) }
-    /// Whether it is a part of a ``RoleShare``.
+    /// Whether the limit is part of a ``RoleShare``.
     var isShare: Bool { [.viewMemory, .viewDisk, .cpu].contains(self) }
 }
 
-/// A user is a role that can log in.
+/// A named set of rights and limits. A user is a role that can log in.
 package struct Role: Hashable, Sendable, Codable {
     package var canLogIn: Bool = false
     /// See ``PasswordVerifier``.
@@ -72,7 +74,8 @@ package struct Role: Hashable, Sendable, Codable {
     package var limits: [RoleLimit: Int] = [:]
     /// Set for a role with the attribute NOSQL: its members send no statements, and can only call named queries.
     package var sendsNoSQL: Bool?
-    /// Microseconds since 1970. It tells the role from a later one of its name. Earlier releases have not kept it.
+    /// When the role was created, in microseconds since 1970, which tells it from a later role of the same name. It is
+    /// nil for roles from earlier releases.
     package internal(set) var created: Int64?
 }
 
@@ -98,7 +101,7 @@ package enum AccessOperation: Hashable, Sendable, Codable {
     /// Sets a role's attribute SQL, or NOSQL.
     case sql(String, isAllowed: Bool)
 
-    /// Whether nodes before ``WireVersions/finerRights`` cannot judge it.
+    /// Whether the operation needs nodes of at least ``WireVersions/finerRights``.
     var isFiner: Bool {
         switch self {
         case .grant(let grants, _, _): grants.contains(where: \.isFiner)
@@ -108,6 +111,7 @@ package enum AccessOperation: Hashable, Sendable, Codable {
     }
 }
 
+/// Why a change of roles or rights is refused.
 package struct AccessError: Error, Hashable, Sendable {
     package let code: SQLState
     package let message: String
@@ -118,11 +122,15 @@ package struct AccessError: Error, Hashable, Sendable {
     }
 }
 
-/// Roles, their rights, and how they log in: a part of the control log's fold. It holds no secret, only verifiers.
+/// The cluster's roles, their rights, and the ways to log in.
+///
+/// It is part of the ``ControlState``, so it is the same on every node, and it changes only through accepted control
+/// records: by ``AccessOperation`` steps, and when relations come and go. It only stores rights; ``Policy`` and
+/// ``Rights`` decide what a client may do. It holds no secrets, only hashes and verifiers.
 package struct Access: Hashable, Sendable, Codable {
-    /// It may do everything, and owns what nobody else owns.
+    /// The role that may do everything, and owns what nobody else owns.
     package static let admin: String = "admin"
-    /// Everybody who has logged in is a member.
+    /// The role of which everybody who has logged in is a member.
     package static let everybody: String = "public"
     package static let readyMade: [String: Set<Right>] = [
         admin: [.admin], everybody: [], "reader": [.select], "writer": [.insert, .update, .delete],
@@ -132,21 +140,21 @@ package struct Access: Hashable, Sendable, Codable {
     private static let rolesMax: Int = 1_000
     private static let grantsMax: Int = 10_000
     private static let tokensMax: Int = 2_000
-    /// So that one user cannot use up the tokens of all.
+    /// The most tokens of one user, so that one user cannot use up the tokens of all.
     private static let userTokensMax: Int = 200
     private static let providersMax: Int = 16
     private static let policiesMax: Int = 1_000
 
     /// Ready-made roles are here only once they were changed.
     private var roles: [String: Role] = [:]
-    /// By id.
+    /// The tokens, by id.
     package private(set) var tokens: [String: Token] = [:]
     package private(set) var providers: [IdentityProvider] = []
-    /// By topic, who owned its last table. The records stay when that is dropped.
+    /// By topic, who owned its last table. The topic's records stay when the table is dropped.
     package private(set) var formerOwners: [String: String] = [:]
-    /// By the relation's id. nil until the first one has any.
+    /// The row policies by the relation's id, or nil until a relation has any.
     package private(set) var rowSecurity: [String: RowSecurity]?
-    /// nil until a role has had any.
+    /// The default privileges and settings of roles, or nil until a role has had any.
     package private(set) var defaults: RoleDefaults?
     /// Set once an application's provider was dropped. Its pages may still be open, and must not find a node without log-ins.
     private var hasServedApplication: Bool?
@@ -159,7 +167,7 @@ package struct Access: Hashable, Sendable, Codable {
 
     package var roleNames: [String] { Set(roles.keys).union(Self.readyMade.keys).sorted() }
 
-    /// Whether anybody can log in. Then everybody must.
+    /// Whether anybody can log in. If so, every client must.
     package var hasUsers: Bool {
         !providers.isEmpty || hasServedApplication == true
             || roles.contains { $0.key == Self.admin ? $0.value.verifier != nil : $0.value.canLogIn }
@@ -174,7 +182,7 @@ package struct Access: Hashable, Sendable, Codable {
         return found
     }
 
-    /// All steps of one change. `time` is that of the record, in microseconds since 1970.
+    /// Applies all steps of one change. `time` is the record's append time, in microseconds since 1970.
     package mutating func apply(_ operations: [AccessOperation], _ catalog: CatalogState, time: Int64)
         throws(AccessError)
     {
@@ -277,7 +285,7 @@ package struct Access: Hashable, Sendable, Codable {
     private mutating func secure(_ id: RelationID, _ catalog: CatalogState, _ change: (inout RowSecurity) -> Void)
         throws(AccessError)
     {
-        // A switch would overwrite it.
+        // A switch would overwrite the policies of a version that does not serve.
         guard catalog[id] != nil, catalog.serving(for: id) == id else {
             throw AccessError(.undefinedTable, "this version of \"\(id.label)\" does not serve; name the one that does")
         }
@@ -340,7 +348,7 @@ package struct Access: Hashable, Sendable, Codable {
         }
     }
 
-    /// What takes all grants and policies from these relations.
+    /// Returns the operations that remove all grants and policies from these relations.
     package func clearing(_ ids: Set<String>) -> [AccessOperation] {
         var steps: [AccessOperation] = roles.keys.sorted().compactMap { name in
             let own = roles[name]?.grants.filter {
@@ -355,7 +363,7 @@ package struct Access: Hashable, Sendable, Codable {
         return steps
     }
 
-    /// Rights go with their relations.
+    /// Removes the grants and policies of dropped relations, and remembers who owned their topics.
     mutating func forget(_ relations: [Relation]) {
         let ids: Set<String> = Set(relations.map(\.id.rawValue))
         for name in roles.keys {
@@ -373,7 +381,7 @@ package struct Access: Hashable, Sendable, Codable {
         for name in topics { formerOwners[name] = nil }
     }
 
-    /// Rights go with their schemas, too.
+    /// Removes the grants on schemas that no longer exist.
     mutating func forgetSchemas(besides ids: [String]) {
         defaults?.forgetSchemas(besides: ids)
         for (name, role) in roles {
@@ -381,14 +389,14 @@ package struct Access: Hashable, Sendable, Codable {
         }
     }
 
-    /// And with their connections.
+    /// Removes the grants on connections that no longer exist.
     mutating func forgetConnections(besides ids: [String]) {
         for (name, role) in roles {
             roles[name]?.grants = role.grants.filter { !$0.isOfConnection || ids.contains($0.object ?? "") }
         }
     }
 
-    /// It does not repeat what was given, which may be a secret.
+    /// The error for an unknown token. It does not repeat the given id, which may be a secret.
     package static let unknownToken: AccessError = AccessError(
         .undefinedObject, "there is no token with this id", hint: "SHOW TOKENS lists the ids.")
 
@@ -487,7 +495,8 @@ package struct Access: Hashable, Sendable, Codable {
         guard !isGranted || name != Self.everybody || grants.allSatisfy({ $0.isOption == nil }) else {
             throw AccessError(.invalidParameterValue, "grant options can only be granted to roles, not to PUBLIC")
         }
-        // A right takes its option with it, and the same right on single columns. SELECT also takes HISTORY.
+        // Revoking a right also revokes its grant option, and the same right on single columns. Revoking SELECT also
+        // revokes HISTORY.
         var named: Set<Grant> = Set(grants + (isGranted ? [] : grants.map(\.option)))
         for var grant in named where !isGranted && grant.right == .select {
             grant.right = .history
@@ -539,7 +548,7 @@ package struct Access: Hashable, Sendable, Codable {
 }
 
 extension AccessOperation {
-    /// For the history and the audit log. It has no verifier and no hash.
+    /// Describes the operation for the history and the audit log. The text has no verifier and no hash.
     package func text(_ catalog: any CatalogView) -> String {
         switch self {
         case .createRole(let name): "create role \(name)"
@@ -575,7 +584,7 @@ extension Grant {
 
     var isOfConnection: Bool { right == .secrets && object?.hasPrefix("connection ") == true }
 
-    /// As GRANT names it.
+    /// Describes the grant in the words of a GRANT statement.
     package func text(_ catalog: any CatalogView) -> String {
         (isOption == nil ? "" : "GRANT OPTION FOR ") + subject(catalog) + (grantor.map { " GRANTED BY \($0)" } ?? "")
     }

@@ -11,9 +11,10 @@ package struct Token: Hashable, Sendable, Codable {
     package var name: String
     package var user: String
     package var hash: String
-    /// It may do only what both its user and these roles may. nil for all that its user may.
+    /// The roles that limit the token: it may do only what both its user and these roles may. If nil, it may do all
+    /// that its user may.
     package var scope: [String]?
-    /// Microseconds since 1970.
+    /// When the token was created and when it expires, in microseconds since 1970.
     package var created: Int64
     package var expires: Int64
 
@@ -22,7 +23,7 @@ package struct Token: Hashable, Sendable, Codable {
         (hash, self.created, self.expires) = (Self.hash(of: secret), created, expires)
     }
 
-    /// What lists show, and what revokes it.
+    /// The token's public id, which lists show and by which it is revoked.
     package var id: String { Self.id(ofHash: hash) }
 
     /// A new secret of 256 random bits.
@@ -58,7 +59,7 @@ package struct PasswordVerifier: Hashable, Sendable {
         serverKey = Self.hmac(salted, "Server Key")
     }
 
-    /// nil if this is not `SCRAM-SHA-256$rounds:salt$stored key:server key`.
+    /// Parses `SCRAM-SHA-256$rounds:salt$stored key:server key`, and fails for any other text.
     package init?(text: String) {
         let parts: [Substring] = text.dropFirst(Self.prefix.count).split { $0 == "$" || $0 == ":" }
         let keys: [[UInt8]] = parts.dropFirst().compactMap { Data(base64Encoded: String($0)).map(Array.init) }
@@ -74,7 +75,8 @@ package struct PasswordVerifier: Hashable, Sendable {
         return "\(Self.prefix)\(rounds):\(parts[0])$\(parts[1]):\(parts[2])"
     }
 
-    /// Without a verifier it takes as long as with one, so the time does not tell which users exist.
+    /// Whether a password fits the verifier `text`. The check takes as long without a verifier, so that its time does
+    /// not tell which users exist.
     package static func accepts(_ password: String, _ text: String?) -> Bool {
         guard let known: PasswordVerifier = text.flatMap(PasswordVerifier.init(text:)) else {
             _ = PasswordVerifier(password: password)
@@ -84,7 +86,8 @@ package struct PasswordVerifier: Hashable, Sendable {
         return CRYPTO_memcmp(given.storedKey, known.storedKey, known.storedKey.count) == 0
     }
 
-    /// One that no password fits, for a name without one. The same `secret` and name give the same salt.
+    /// Makes a verifier that no password fits, for a user name that has none. The same `secret` and name give the same
+    /// salt.
     package init(madeUpFor user: String, secret: String) {
         (rounds, salt) = (Self.rounds, Array(Self.hmac(Array(secret.utf8), "Salt of " + user).prefix(16)))
         (storedKey, serverKey) = (randomBytes(32), randomBytes(32))
@@ -97,7 +100,8 @@ package struct PasswordVerifier: Hashable, Sendable {
         return Self.hmac(serverKey, exchange)
     }
 
-    /// As SASLprep, so that the same letters are the same password on every keyboard.
+    /// Normalizes a password to NFKC, as SASLprep does, so that the same letters are the same password on every
+    /// keyboard.
     private static func normalized(_ password: String) -> [CChar] {
         guard !password.utf8.contains(0), let result: UnsafeMutablePointer<UInt8> = utf8proc_NFKC(password) else {
             return password.utf8.map { CChar(truncatingIfNeeded: $0) }
@@ -121,11 +125,11 @@ package struct IdentityProvider: Hashable, Sendable, Codable {
     package var issuer: String
     package var audience: String
     package var userClaim: String
-    /// A path with dots, such as `realm_access.roles`.
+    /// The claim that names the bearer's roles, as a path with dots, such as `realm_access.roles`.
     package var rolesClaim: String
     /// Where the console's secret is, if the provider demands one.
     package var clientSecret: String?
-    /// nil if the issuer publishes its keys.
+    /// The application's signing key, or nil if the issuer publishes its keys.
     @Indirect package var key: SigningKey? = nil
     /// The role of all bearers. nil if ``rolesClaim`` names their roles.
     package var role: String?

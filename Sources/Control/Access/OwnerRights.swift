@@ -4,9 +4,9 @@ package import Dataflow
 /// Whether a sink may write, by the rights that its owner has now.
 package enum SinkAuthorization: Hashable, Sendable {
     case allowed
-    /// Its owner lacks a right. The text says which one.
+    /// The sink's owner lacks a right. The text says which one.
     case refused(String)
-    /// Its operators were planned under other row policies than those that hold for its owner now.
+    /// The sink's operators were planned under other row policies than those that hold for its owner now.
     case outdated
 }
 

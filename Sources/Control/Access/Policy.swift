@@ -10,9 +10,9 @@ package enum Identity: Hashable, Sendable {
     case anyone
     /// Whoever has the token in the node's file.
     case admin
-    /// By a password or a certificate.
+    /// A user who logged in with a password or a certificate.
     case user(String)
-    /// By the token with this id.
+    /// The bearer of the token with this id.
     case token(String)
     /// The role that owns an alert. Only the node itself acts so.
     case owner(String)
@@ -22,7 +22,7 @@ package enum Identity: Hashable, Sendable {
 
 /// What a session has set that decides which rows it gets.
 package struct SessionFacts: Hashable, Sendable {
-    /// That of `SET ROLE`.
+    /// The role that `SET ROLE` has chosen.
     package var role: String?
     /// The application's own settings, such as `app.tenant`.
     package var settings: [String: String] = [:]
@@ -39,6 +39,7 @@ package struct SessionFacts: Hashable, Sendable {
     }
 }
 
+/// A connected client: who it has proved to be, where it connects from, and what its session has set.
 package struct Client: Hashable, Sendable {
     package static let node: Client = Client(.node, address: "")
 
@@ -47,19 +48,22 @@ package struct Client: Hashable, Sendable {
     package var session = SessionFacts()
     /// Set by the routes that run only named queries for it. Without this, a client that may send no SQL has no rights.
     package var callsNamedQuery: Bool = false
-    /// When the user, or the application's signing key, was created that it has logged in with.
+    /// When the user, or the application's signing key, that the client logged in with was created.
     fileprivate var userCreated: Int64?
 
     package init(_ identity: Identity, address: String) { (self.identity, self.address) = (identity, address) }
 
-    /// One that has logged in under this policy.
+    /// Makes a client that has logged in under this policy.
     package init(_ identity: Identity, address: String, admittedBy policy: Policy) {
         self.init(identity, address: address)
         userCreated = policy.creation(of: identity)
     }
 }
 
-/// All that decides who may do what, at one version of the control log.
+/// Everything that decides who may do what, at one version of the control log.
+///
+/// A policy is made from the ``ControlState`` and never changes, so a change of rights needs a new policy. It turns
+/// tokens into identities, and identities into ``Rights``.
 package final class Policy: Sendable {
     private static let lastSerial: Atomic<Int> = Atomic(0)
 
@@ -75,7 +79,7 @@ package final class Policy: Sendable {
     /// The ids of the relations with grants on columns.
     let withColumnGrants: Set<String>
     let connectors: ConnectorRegistry
-    /// nil until somebody asks for ``closedRelations``.
+    /// The cached ``closedRelations``, or nil until somebody asks for them.
     private let knownClosedRelations: Mutex<[RelationID: String]?> = Mutex(nil)
 
     package convenience init(_ state: ControlState) {
@@ -117,7 +121,7 @@ package final class Policy: Sendable {
         return found
     }
 
-    /// Whether the role itself has just this grant, from whomever.
+    /// Whether the role itself, and not a role that it is a member of, has exactly this grant from any grantor.
     func was(_ role: String, granted grant: Grant) -> Bool {
         access[role: role]?.grants.contains(grant) == true || passedOn[role]?.contains(grant) == true
     }
@@ -127,7 +131,7 @@ package final class Policy: Sendable {
         roles.filter { role in grant.neededOptions.contains { was(role, granted: $0) } }.min()
     }
 
-    /// nil if the secret is no token, or has expired.
+    /// Returns the identity that a token's secret proves, or nil if the token is unknown or has expired.
     package func identity(ofToken secret: String, now: Int64) -> Identity? {
         let hash: String = Token.hash(of: secret)
         guard let token: Token = access.tokens[Token.id(ofHash: hash)], token.hash == hash, now < token.expires else {
@@ -136,9 +140,11 @@ package final class Policy: Sendable {
         return .token(token.id)
     }
 
-    /// nil if the log-in is no longer valid. A connection may outlive its user, and a new one may have that name.
+    /// Returns a client's rights, or nil if its log-in is no longer valid. A connection may outlive its user, and a new
+    /// user may have the same name.
     ///
-    /// Also nil for a client that may send no SQL, unless it calls a named query. So no other way leads it to any row.
+    /// The result is also nil for a client that may send no SQL, unless it calls a named query. Such a client thus has
+    /// no other way to any row.
     package func rights(ofClient client: Client, now: Int64) -> Rights? {
         guard creation(of: client.identity) == client.userCreated,
             let rights: Rights = rights(of: client.identity, now: now)?.with(client.session)
@@ -156,7 +162,7 @@ package final class Policy: Sendable {
         }
     }
 
-    /// nil if it cannot log in.
+    /// Returns an identity's rights, or nil if it cannot log in.
     package func rights(of identity: Identity, now: Int64) -> Rights? {
         let rights: Rights
         switch identity {

@@ -28,7 +28,8 @@ extension Rights {
         return status
     }
 
-    /// An error stays when its row has changed, so it belongs to the past.
+    /// Whether the client may read the rows that a relation's errors may quote. An error stays when its row has
+    /// changed, so it counts as history.
     private func mayReadRows(inErrorsOf relation: Relation) -> Bool {
         guard relation.kind == .sink else {
             return relation.schema == nil || allows(.own(relation.id)) || allows(.readDeadLetters(relation.id))

@@ -6,35 +6,35 @@ package enum Demand: Hashable, Sendable {
     /// A log-in, and no more.
     case logIn
     case right(Right)
-    /// To use the secret that is there.
+    /// To use the secret at this location.
     case secret(String)
     /// To find the relation in lists and hints.
     case see(RelationID)
-    /// To read all its rows and columns.
+    /// To read all rows and columns of the relation.
     case read(RelationID)
     /// To read this column, or all columns, in the rows that policies leave.
     case readSome(RelationID, column: String?)
     case readDeadLetters(RelationID)
-    /// To read the rows that it had earlier, as far as the client may read its present ones.
+    /// To read the relation's earlier rows, as far as the client may read its present rows.
     case history(RelationID)
-    /// To call a recorded function, which whoever may read its answers may. Or to call a function in SQL as a whole
-    /// query, for which a client that may send no SQL needs EXECUTE.
+    /// To call a function. Whoever may read a recorded function's answers may call it. To call a SQL function as a
+    /// whole query, a client that may send no SQL needs EXECUTE.
     case call(RelationID)
     /// To append records. `deletes` says whether some of them delete rows.
     case write(topic: String, deletes: Bool)
     /// To insert, update or delete rows of one table, by a statement that does nothing else.
     case change(RelationID, Right)
-    /// The same for a statement that gives values only to these columns.
+    /// To change rows by a statement that gives values only to these columns.
     case changeColumns(RelationID, Right, [String])
-    /// One of these two for a statement that tests its rows against the policies itself.
+    /// A `change` or `changeColumns` by a statement that itself tests its rows against the policies.
     indirect case withinPolicies(Demand)
     /// To grant or revoke this by a grant option.
     case pass(Grant)
-    /// To insert, update or delete anything there.
+    /// To make any kind of change to the relation: insert, update or delete.
     case anyChange(RelationID)
     /// To change or drop the relation, and to grant rights on it.
     case own(RelationID)
-    /// The same for a sink of a release that does not exist now, and would have this owner.
+    /// To own a release's sink that does not exist now, and would have this owner.
     case ownAs(String?)
     /// To put a relation into the schema with this name.
     case create(schema: String)
@@ -46,7 +46,7 @@ package enum Demand: Hashable, Sendable {
     case useCode(String)
     /// To change or drop the connection, and to grant its use.
     case ownConnection(String)
-    /// To pause or resume it.
+    /// To pause or resume the relation.
     case steer(RelationID)
     /// To give something to this role.
     case member(String)
@@ -54,18 +54,23 @@ package enum Demand: Hashable, Sendable {
     case be(String)
 }
 
-/// What one client may do now. ``refusal(of:in:)`` is the one function that decides.
+/// What one client may do now.
+///
+/// A ``Policy`` makes this value from the client's identity. Routes and statements say what they need as a ``Demand``,
+/// and ``refusal(of:in:)`` is the one function that decides. A token with a scope may do only what both its user and
+/// its scope may. The value reflects one policy, so a caller that keeps it must check ``hold(under:as:now:)`` before
+/// using it again.
 package struct Rights: Sendable {
     package let policy: Policy
     package let user: String
-    /// All roles whose rights it has.
+    /// All roles whose rights the client has.
     package let roles: Set<String>
-    /// The same for a token's scope.
+    /// All roles that the token's scope covers, or nil if there is no scope.
     package let scope: Set<String>?
-    /// Microseconds since 1970.
+    /// When the log-in expires, in microseconds since 1970.
     package let expires: Int64
     package let mayDoAll: Bool
-    /// Whether its user or one of its roles has any limit.
+    /// Whether the client's user or one of its roles has any limit.
     package private(set) var hasLimits: Bool = false
     private let given: [String]
     /// Who has logged in, whatever role the session has taken.
@@ -95,7 +100,7 @@ package struct Rights: Sendable {
         return isLimited(login.roles) || scope.map(isLimited) == true
     }
 
-    /// nil if it is no member of the session's role.
+    /// Returns the rights in a session with this role and these settings, or nil if the client may not take the role.
     package func with(_ session: SessionFacts) -> Rights? {
         var rights: Rights = self
         if let role: String = session.role {
@@ -114,11 +119,12 @@ package struct Rights: Sendable {
 
     /// The session has changed its settings.
     package mutating func take(settings: [String: String]) {
-        // Only policies read them, and plans are kept as long as these stay.
+        // Only policies read the settings. Without policies they are ignored, because a change discards cached plans.
         if policy.access.rowSecurity != nil { session.settings = settings }
     }
 
-    /// Why this is not allowed. nil if it is. `catalog` is a statement's own, if it has one.
+    /// Returns why a demand is refused, or nil if it is allowed. `catalog` is the statement's own catalog, if it has
+    /// one.
     package func refusal(of demand: Demand, in catalog: (any CatalogView)? = nil) -> String? {
         if mayDoAll { return nil }
         let catalog: any CatalogView = catalog ?? policy.catalog
@@ -152,7 +158,7 @@ package struct Rights: Sendable {
         refusal(of: demand, in: catalog) == nil
     }
 
-    /// What its queries may read of a relation. nil if that is nothing.
+    /// Returns the columns and rows of a relation that the client's queries may read, or nil if they may read nothing.
     package func restriction(on id: RelationID, in catalog: CatalogState) -> Restriction? {
         var part: Restriction = restriction(to: nil)
         if !allows(.readSome(id, column: nil), in: catalog) {
@@ -205,14 +211,15 @@ package struct Rights: Sendable {
         return own == all[id.rawValue] ? own : nil
     }
 
-    /// Who owns what it creates. nil stands for `admin`. A provider's user has no role of its own, so that is the first
-    /// of its roles that may create.
+    /// The role that owns what the client creates, where nil stands for `admin`. A provider's user has no role of its
+    /// own, so the first of its roles that may create is the owner.
     package var owner: String? {
         let name: String? = given.first { $0 == user || holds(Grant(.create), policy.access.closure(of: [$0])) }
         return name == Access.admin ? nil : name ?? Access.everybody
     }
 
-    /// A frontier names topics and counts their records. This is the part of it that these relations are made of.
+    /// Returns the part of a frontier that these relations are computed from. The rest would reveal the names and
+    /// record counts of other topics.
     package func part(of frontier: Frontier, below relations: [RelationID]) -> Frontier {
         var open: [RelationID] = relations
         var seen: [RelationID] = []
@@ -233,7 +240,8 @@ package struct Rights: Sendable {
         return frontier.part(of: topics)
     }
 
-    /// The limits that hold for it, with the role that each belongs to. `SET ROLE` leaves those of the user itself.
+    /// Returns the limits that apply to the client, each with the role that it belongs to. The user's own limits still
+    /// apply after `SET ROLE`.
     package func limits(_ limit: RoleLimit) -> [(role: String, most: Int)] {
         if mayDoAll { return [] }
         return roles.union([login.user]).compactMap { name in
@@ -271,7 +279,7 @@ package struct Rights: Sendable {
         return release?.ownership(in: catalog).allSatisfy { lack($0, of: holder, catalog) == nil } == true
     }
 
-    /// What the holder would need. nil if it has that.
+    /// Returns what the holder lacks for a demand, or nil if it lacks nothing.
     private func lack(_ demand: Demand, of holder: Holder, _ view: any CatalogView) -> String? {
         let catalog: CatalogState = view.state
         func need(_ grant: Grant) -> String? {
@@ -349,13 +357,14 @@ package struct Rights: Sendable {
             let mayPass: Bool = holder.isScope && holder.canOwn || policy.grantor(of: grant, among: holder.roles) != nil
             return mayPass ? nil : grant.option.text(view)
         case .readDeadLetters(let id):
-            // Those of a view show values of its inputs, which the view may be there to hide.
+            // A view's dead letters show values of its inputs, which the view may be there to hide.
             if let lack: String = need(.select, on: id) { return lack }
             let inputs: [RelationID] = policy.sources(ofDeadLettersOf: id, catalog)
             guard inputs.allSatisfy({ need(.select, onServing: $0) == nil }) else {
                 return "SELECT on all that the dead letters of \(view.name(of: id)) come from"
             }
-            // Those of a view go with their rows. Those of a table or a sink stay when the row is corrected or deleted.
+            // A view's dead letters go with their rows. Those of a table or a sink stay when the row is corrected or
+            // deleted, so reading them needs HISTORY.
             guard catalog[id]?.isQueryable != true else { return nil }
             let kept: [RelationID] = [id] + (catalog[id]?.schema == nil ? [] : inputs.map(catalog.serving))
             return kept.lazy.compactMap { need(.history, column: nil, on: $0) }.first
@@ -402,7 +411,8 @@ package struct Rights: Sendable {
             let isGranted: Bool = holder.roles.contains { policy.was($0, granted: grant) }
             return isGranted || lack(.ownConnection(name), of: holder, catalog) == nil ? nil : grant.text(view)
         case .useCode(let key):
-            // The first function that has it guards it, in all its versions. The statement's own does not count.
+            // The first function that uses the code guards it, in all its versions. The statement's own function does
+            // not count.
             let guards: [Relation] = policy.catalog.entries(with: .recorded).filter {
                 $0.recorded?.code?.prefix { $0 != "@" } == key.prefix { $0 != "@" }
             }
@@ -436,7 +446,8 @@ extension CatalogState {
 }
 
 extension Release {
-    /// To own all that it changes, as things are now. What others have built on that follows, as with CASCADE.
+    /// Returns the demands to own everything that the release changes, as things are now. What others have built on
+    /// these relations follows without a check, as with CASCADE.
     package func ownership(in catalog: CatalogState) -> [Demand] {
         members.filter { $0.change != .follows }.map { member in
             let (serving, other): (Version?, Version?) =
@@ -466,7 +477,8 @@ extension Policy {
         return [nil, column].contains { holds(Grant(right, on: id.rawValue, column: $0), roles) }
     }
 
-    /// A view reads with its owner's rights. This is the owner of the relation, or of a view below it, who has lost one.
+    /// Returns the owner of the relation, or of a view below it, who has lost the right to read an input. A view reads
+    /// with its owner's rights.
     package func ownerWhoCannotRead(below id: RelationID, _ catalog: CatalogState, onlyByPolicies: Bool = false)
         -> String?
     {

@@ -108,7 +108,8 @@ package struct RoleDefaults: Hashable, Sendable, Codable {
             }
         }
 
-        /// For the audit log. It has no value of a setting, because applications keep secrets in them.
+        /// Describes the operation for the audit log. The text omits the values of settings, because applications keep
+        /// secrets in them.
         func text(_ catalog: CatalogState) -> String {
             switch self {
             case .grant(let grants, let isGranted):
@@ -128,12 +129,12 @@ package struct RoleDefaults: Hashable, Sendable, Codable {
         package let role: String
     }
 
-    /// The limits are for each role, so that one user cannot use up the room of all.
+    /// The limits apply to each role, so that one user cannot use up the room of all.
     private static let grantsMax: Int = 2_000
     private static let settingBytesMax: Int = 16 << 10
 
     package private(set) var grants: Set<DefaultGrant> = []
-    /// By role, in the order in which they were first set.
+    /// Each role's settings, in the order in which they were first set.
     package private(set) var settings: [String: [StoredSetting]] = [:]
 
     mutating func apply(_ operation: Operation, _ catalog: CatalogState) throws(AccessError) {
@@ -258,7 +259,8 @@ package struct RoleDefaults: Hashable, Sendable, Codable {
 }
 
 extension Relation {
-    /// nil if default privileges give nothing on it. A sink has no rows, and everybody may use types and SQL functions.
+    /// The kind of default privileges that apply to the relation, or nil if none do. A sink has no rows, and everybody
+    /// may use types and SQL functions.
     fileprivate var kindOfDefaultGrants: DefaultGrant.Kind? {
         switch kind {
         case .table, .view, .materializedView, .expectation, .alert: .tables

@@ -3,9 +3,9 @@ package import Dataflow
 /// Which rows of a relation some roles may use. This is a stored format.
 package struct RowPolicy: Hashable, Sendable, Codable {
     package var name: String
-    /// nil for all.
+    /// The command that the policy applies to, or nil for all commands.
     package var command: Right?
-    /// Whether it takes rows away that other policies allow.
+    /// Whether the policy takes rows away that other policies allow.
     package var isRestrictive: Bool = false
     package var roles: [String] = [Access.everybody]
     package var using: RowCondition?
@@ -13,7 +13,7 @@ package struct RowPolicy: Hashable, Sendable, Codable {
 
     package init(name: String) { self.name = name }
 
-    /// One clause that is `true` is enough for that.
+    /// Whether the policy allows every write: it has a clause, and each of its clauses is `true`.
     var allowsAllWrites: Bool { (using ?? check) != nil && using?.isTrue != false && check?.isTrue != false }
 }
 
@@ -33,13 +33,14 @@ package struct RowSecurity: Hashable, Sendable, Codable {
         return rows.any.contains(where: \.isTrue) && rows.all.allSatisfy(\.isTrue) ? nil : rows
     }
 
-    /// Whether no row needs to be looked at.
+    /// Whether these roles may use all rows, so that no row needs to be tested.
     func allowsAll(_ right: Right, for roles: Set<String>) -> Bool {
         (right == .insert || rows(right, for: roles) == nil)
             && (right == .select || right == .delete || rows(right, isNew: true, for: roles) == nil)
     }
 
-    /// For another version of its relation. A policy on a column that is gone refuses all its readers.
+    /// Returns these policies with the column names of another version of the relation. A policy on a column that is
+    /// gone refuses all its readers.
     func renaming(_ names: [String: String]) -> RowSecurity {
         func renamed(_ given: RowCondition) -> RowCondition {
             var condition: RowCondition = given

@@ -3,11 +3,11 @@
 package struct SigningKey: Hashable, Sendable, Codable {
     /// Where the shared secret is, such as `env:DATAPRISM_SECRET_JWT`. nil if the key is a public one.
     package var secret: String?
-    /// Where a second secret is, which counts too while the application goes over to the first.
+    /// Where a second secret is, which is also accepted while the application changes over to the first.
     package var formerSecret: String?
     /// The public keys, as PEM. nil if the key is a shared secret.
     package var publicKey: String?
-    /// Microseconds since 1970. Sessions that began under another value have ended.
+    /// When the key was created, in microseconds since 1970. Sessions that began under another value have ended.
     package var created: Int64
 
     package init(secret: String?, formerSecret: String?, publicKey: String?) {
