@@ -67,7 +67,7 @@ final class ActorDirectory: Sendable {
         return known.incarnation == node.incarnation && known.hasEnded ? .removed : nil
     }
 
-    /// Notes that an incarnation was seen or has ended. Older news are ignored.
+    /// Notes that an incarnation was seen or has ended. A report about an older incarnation is ignored.
     func note(_ node: NodeID, hasEnded: Bool) {
         let ready = state.withLock { state -> [(Watch, ActorTermination)] in
             if let known = state.incarnations[node.name] {

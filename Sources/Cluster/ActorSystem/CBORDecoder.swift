@@ -5,13 +5,14 @@ package struct CBORDecoder {
 
     package init(limits: CBORValue.Limits = CBORValue.Limits()) { self.limits = limits }
 
+    /// Decodes a value from bytes.
     /// - Throws: `invalidArgument` or `tooLarge` if the bytes are no such value, or an error of the value's own
     ///   `init(from:)`.
     package func decode<Value: Decodable>(_ type: Value.Type, from bytes: [UInt8]) throws -> Value {
         try decode(type, from: try CBORValue.decode(bytes, limits: limits))
     }
 
-    /// The same for an item that was already read.
+    /// Decodes a value from an item that was already read.
     package func decode<Value: Decodable>(_ type: Value.Type, from value: CBORValue) throws -> Value {
         try ValueDecoder(value: value, field: nil).unbox(type)
     }
@@ -19,7 +20,7 @@ package struct CBORDecoder {
 
 private struct ValueDecoder: Decoder {
     let value: CBORValue
-    /// The innermost field that it is in.
+    /// The name of the innermost field that holds the value, for error messages.
     let field: String?
     var codingPath: [any CodingKey] { field.map { [PlainKey(stringValue: $0)] } ?? [] }
     var userInfo: [CodingUserInfoKey: Any] { [:] }
@@ -101,7 +102,7 @@ private struct ValueDecoder: Decoder {
 
 private struct KeyedDecoding<Key: CodingKey>: KeyedDecodingContainerProtocol {
     private let entries: [(String, CBORValue)]
-    /// nil if there are few.
+    /// An index of the entries, or nil if they are few enough to search.
     private let byKey: [String: CBORValue]?
     var codingPath: [any CodingKey] { [] }
     var allKeys: [Key] { entries.map(\.0).sorted().compactMap { Key(stringValue: $0) } }

@@ -15,16 +15,16 @@ package enum CBORValue: Sendable {
     /// In the written order. Each key occurs once.
     case map([(String, CBORValue)])
 
-    /// With so few keys, searching a map costs less than hashing them.
+    /// Up to this many keys, searching a map costs less than hashing its keys.
     static var searchedKeysMax: Int { 24 }
 
     /// The limits of a call's message.
     package struct Limits: Sendable {
-        /// Bytes of one message.
+        /// The most bytes of one message.
         package var bytesMax = 4 * 1024 * 1024
         /// How deeply arrays and maps may be nested.
         package var depthMax = 32
-        /// Items in all.
+        /// The most items of one message, at all depths together.
         package var itemsMax = 1_000_000
 
         package init() {}
@@ -179,7 +179,7 @@ private struct CBORReader {
         return text
     }
 
-    /// A number of elements. The bytes that they need at least must be there.
+    /// Checks an announced number of elements: the message must still have the fewest bytes that they can take.
     private func count(_ argument: UInt64, bytesEach: Int) throws(CallError) -> Int {
         guard argument <= UInt64(input.remaining / bytesEach) else {
             throw CallError(

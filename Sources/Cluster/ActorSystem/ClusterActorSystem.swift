@@ -8,7 +8,9 @@ package enum ActorTermination: Sendable, Equatable {
     case replaced(by: Incarnation)
 }
 
-/// Swift's distributed actors over the cluster's control connections. Only control calls use it, never rows.
+/// Lets nodes call each other's methods as Swift distributed actors, over the cluster's control connections. Only
+/// control calls use it, never rows. A node creates one system with its table of methods, adds it to the transport with
+/// ``install(in:)``, and creates its actors with ``named(_:_:)``.
 ///
 /// - An actor's name (``ClusterActorID``) includes its node's incarnation. A call to an ended incarnation fails as `stale`: at the
 ///   caller if it knows, otherwise at the node.
@@ -30,7 +32,7 @@ package final class ClusterActorSystem: DistributedActorSystem, Sendable {
 
     /// How long a call may take if its caller sets no time.
     @TaskLocal package static var timeout: Duration = .seconds(10)
-    /// In a method that another node called: that node, as its connection's handshake proved. nil in a call from this
+    /// The node that called the running method, as its connection's handshake proved. It is nil in a call from this
     /// node.
     @TaskLocal package static var caller: NodeID?
     /// The name for the next actor that this task creates.

@@ -1,19 +1,19 @@
 /// A node's description of itself when it joins. It does not change during that incarnation.
 package struct NodeDescription: Hashable, Sendable, Codable {
-    /// Where other nodes reach it.
+    /// The address at which other nodes reach this node.
     package var cluster: Endpoint
-    /// Where clients reach it. nil if it serves no clients.
+    /// The address at which clients reach this node, or nil if it serves no clients.
     package var http: Endpoint?
-    /// Its number of worker threads, 1 to 256. This is its capacity.
+    /// The node's number of worker threads, from 1 to 256, which is its capacity.
     package var workers: Int
     /// Nodes in one zone may fail together. Empty if there are no zones.
     package var zone: String
     /// The build, as `dataprism --version` prints it.
     package var build: String
     package var wire: WireVersions
-    /// Set if it was started with `--safe`. The pipeline is paused while such a node has a share of the work.
+    /// Set if the node was started with `--safe`. The pipeline is paused while such a node has a share of the work.
     package var isSafe: Bool?
-    /// The keys of the items of its plug-ins. nil if it has none.
+    /// The keys of the items that the node's plug-ins provide, or nil if it has none.
     package var plugins: [String]?
 
     package init(

@@ -5,7 +5,7 @@ package struct NodeName: Hashable, Comparable, Sendable, CustomStringConvertible
     /// Longer names are refused.
     package static let lengthMax = 63
 
-    /// nil unless the text is a name.
+    /// Fails unless the text is a valid name.
     package init?(_ text: String) {
         let bytes = text.utf8
         guard (1...Self.lengthMax).contains(bytes.count), bytes.allSatisfy(Self.isAllowed) else { return nil }
@@ -42,8 +42,10 @@ extension NodeName: Codable {
     }
 }
 
-/// One incarnation of a node. It is the offset of the accepted `Join` record in the control log, so later incarnations have higher
-/// numbers.
+/// One run of a node, from its joining the cluster until it leaves or is removed. A restarted node has a new
+/// incarnation, so its old messages can be told from its new ones.
+///
+/// The value is the offset of the accepted `Join` record in the control log, so later incarnations have higher numbers.
 package struct Incarnation: Hashable, Comparable, Sendable, CustomStringConvertible {
     package let rawValue: Int64
 

@@ -1,23 +1,25 @@
-/// What a node's own probes show of its way to one member. Others may vouch for a member that this node cannot reach,
-/// but workers need the direct way.
+/// What a node's own probes show of its direct link to one member. Other nodes may vouch for a member that this node
+/// cannot reach, but workers need the direct link.
 struct DirectLink: Sendable {
     /// How many probes in a row got no direct answer, and since when.
     private var misses: (count: Int, since: Instant)?
-    /// Of the last probes, in microseconds.
+    /// The round-trip times of the last probes, in microseconds.
     private var roundTrips: [Int64] = []
 
-    /// A link is broken after so many misses within at least so many microseconds. Fewer happen by chance.
+    /// A link is broken after this many misses in a row, over at least this many microseconds. Fewer misses happen by
+    /// chance.
     private static let broken: (misses: Int, time: Int64) = (8, 2_000_000)
     private static let roundTripCount: Int = 8
 
-    /// Whether more probes would soon show if it is broken.
+    /// Whether more probes would soon show if the link is broken.
     var isInDoubt: Bool { misses.map { $0.count < Self.broken.misses } == true }
 
     func isBroken(now: Instant) -> Bool {
         misses.map { $0.count >= Self.broken.misses && now - $0.since >= Self.broken.time } == true
     }
 
-    /// The shortest of the last round trips, which a busy moment does not change. nil before there are enough.
+    /// The shortest of the last round trips, which a busy moment does not change. It is nil until there are enough of
+    /// them.
     var distance: Int64? { roundTrips.count < Self.roundTripCount ? nil : roundTrips.min() }
 
     mutating func noteMiss(now: Instant) { misses = ((misses?.count ?? 0) + 1, misses?.since ?? now) }
@@ -31,7 +33,8 @@ struct DirectLink: Sendable {
 }
 
 extension Membership {
-    /// A member is distant if a round trip takes so many microseconds, and so many times as long as one to the others.
+    /// A member is distant if a round trip to it takes at least `time` microseconds, and `factor` times as long as the
+    /// median.
     private static let distant: (time: Int64, factor: Int64) = (25_000, 10)
 
     /// See ``SelfReport/unreachable``.

@@ -38,7 +38,7 @@ package struct Claim: Hashable, Sendable {
 /// A node's own report about how it is doing. Each of its messages carries it. Operators see it, and only its
 /// ``report`` decides anything.
 package struct Vitals: Hashable, Sendable {
-    /// The control version that it has folded. A node that is behind then reads the log.
+    /// The control version that the node has read. A receiver that is behind it then reads the log.
     package var controlVersion: Int64
     package var committedEpoch: Int64
     /// How many records its sources are behind.
@@ -62,19 +62,20 @@ package struct Member: Sendable {
     package internal(set) var status = MemberStatus.alive
     package internal(set) var refutation: UInt32 = 0
     package internal(set) var vitals = Vitals()
-    /// When it last answered one of this node's own probes. Both directions worked then. nil if it never has.
+    /// When the member last answered one of this node's own probes, which shows that both directions worked. It is nil
+    /// if the member never has.
     package internal(set) var answered: Instant?
     /// When its last message arrived.
     package internal(set) var heard: Instant?
-    /// Whether it is dead because its process seems to have ended: it has answered before, now its port refuses this
-    /// node, and all members that were asked say that they cannot reach it either.
+    /// Whether the member is dead because its process seems to have ended: it has answered before, its port now refuses
+    /// this node, and all members that were asked say that they cannot reach it either.
     package internal(set) var isGone: Bool = false
     var link = DirectLink()
-    /// Present while it is suspect.
+    /// The running suspicion, while the member is suspect.
     var suspicion: Suspicion?
-    /// How many more times the claim about it is passed on.
+    /// How many more times the claim about the member is passed on.
     var transmissions = 0
-    /// Whether to probe it out of turn.
+    /// Whether to probe the member out of turn.
     var wantsProbe = false
 
     init(node: NodeID, description: NodeDescription) {

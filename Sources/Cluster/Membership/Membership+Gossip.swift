@@ -78,7 +78,7 @@ extension Membership {
 
     // MARK: Spreading
 
-    /// The claim about the member is news. The next messages carry it.
+    /// Marks the claim about a member as new, so that the next messages carry it.
     mutating func spread(_ index: Int) {
         if members[index].transmissions == 0 { talking += 1 }
         var bits = 1

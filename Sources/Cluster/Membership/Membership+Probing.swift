@@ -93,7 +93,7 @@ extension Membership {
         fail(probes.remove(at: position), target, now: now, into: &effects)
     }
 
-    /// See ``Member/isGone``.
+    /// Whether a probe shows that the target's process has ended: see ``Member/isGone``.
     private func showsEnd(_ probe: Probe, of target: Int) -> Bool {
         probe.isRefused && probe.nacks >= probe.nacksExpected && members[target].answered != nil
             && members[target].status < .dead
@@ -111,7 +111,7 @@ extension Membership {
         }
         counters.relays += 1
         let own = nextSequence()
-        // It ends before the requester gives up, so that the nack arrives in time.
+        // The relayed probe ends before the requester gives up, so that the nack arrives in time.
         relays.append(
             Relay(
                 sequence: own, requester: members[requester].node, requesterSequence: sequence,
@@ -207,7 +207,7 @@ extension Membership {
         }
     }
 
-    /// This or another node could not reach the member.
+    /// Suspects a member, or confirms a suspicion, because this or another node could not reach it.
     mutating func accuse(
         _ index: Int, by accuser: NodeName, refutation: UInt32, now: Instant, into effects: inout [Effect]
     ) {

@@ -1,20 +1,23 @@
-/// Which nodes are probably alive. This is SWIM with Lifeguard's suspicion, as a value without sockets, clocks or
-/// randomness of its own.
+/// Detects which nodes are probably alive. This is the SWIM protocol with Lifeguard's suspicion, as a value without
+/// sockets, clocks or randomness of its own.
 ///
 /// The control log decides who is a member (``Event/listed(_:version:)``). This state machine only decides whether
 /// members seem to be there, and suggests that to the coordinator. No message ever changes ownership. Claims about
 /// incarnations that the log does not list are ignored, so the table stays small and two clusters never mix.
 ///
-/// Each member is probed in turn, in a new random order each round. If it does not answer, other members probe it, too.
-/// If they do not reach it either, it is suspect. If it does not object before the suspicion's time-out, it is dead.
-/// Messages carry claims, and full exchanges with random members repair what was lost.
+/// Each member is probed in turn, in a new random order each round. If a member does not answer, other members probe it
+/// too. If they do not reach it either, the member is suspect, and unless it objects before the suspicion's time-out,
+/// it is dead. Messages carry claims about members, and full exchanges with random members repair what was lost.
 ///
-/// The shell passes on every message with the time, and carries out the effects in order. It calls
-/// ``handle(_:now:using:)`` with ``Event/tick`` at ``deadline`` or soon after. Effects need nothing durable.
+/// The caller passes every message to ``handle(_:now:using:)`` with the time, and carries out the effects in order. It
+/// also sends ``Event/tick`` at ``deadline`` or soon after. Nothing needs to be stored durably.
 ///
-/// Differences from the papers: the log lists members, not gossip. A dead member is pinged again and again while the
-/// log lists it, so partitions heal. A closed connection causes a probe at once. A process that was held up moves its
-/// own deadlines instead of judging others by them. A member that is ``Member/isGone`` is dead without a time-out.
+/// The protocol differs from the papers in these ways:
+/// - The log lists the members, not gossip.
+/// - A dead member is pinged again and again while the log lists it, so that partitions heal.
+/// - A closed connection causes a probe at once.
+/// - A process that was held up moves its own deadlines instead of judging others by them.
+/// - A member that is ``Member/isGone`` is dead without a time-out.
 package struct Membership: Sendable {
     package enum Event: Sendable, Equatable {
         /// The time ``Membership/deadline`` has come.
@@ -22,7 +25,7 @@ package struct Membership: Sendable {
         case received(MembershipMessage)
         /// This node's message with this sequence number could not be delivered.
         case undeliverable(sequence: UInt32)
-        /// The same, and the member's host has said that no process listens at its port.
+        /// The message could not be delivered, and the member's host has said that no process listens at its port.
         case refused(sequence: UInt32)
         /// A connection with the member was closed by either side. That is a reason to probe it now.
         case closed(NodeName)
@@ -73,7 +76,7 @@ package struct Membership: Sendable {
         package var relays = 0
         package var relaysRefused = 0
         package var stalls = 0
-        /// Messages and claims of incarnations that the log does not list, no longer or not yet.
+        /// Counts messages and claims from incarnations that the log no longer lists, or does not list yet.
         package var strangers = 0
     }
 
@@ -97,11 +100,12 @@ package struct Membership: Sendable {
 
     package let own: NodeID
     package let settings: MembershipSettings
-    /// In order of name. This node is among them once the log lists it.
+    /// The members, in order of name. This node is among them once the log lists it.
     package internal(set) var members: [Member] = []
     /// The control version of the present list. −1 before the first.
     package internal(set) var version: Int64 = -1
-    /// 0 if this node keeps up. It can rise to ``MembershipSettings/healthMax``.
+    /// How far this node itself is falling behind, from 0 up to ``MembershipSettings/healthMax``. A higher value
+    /// lengthens its intervals and time-outs.
     package internal(set) var health = 0
     package internal(set) var counters = Counters()
     package internal(set) var hasLeft = false

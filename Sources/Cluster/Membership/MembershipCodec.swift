@@ -32,6 +32,7 @@ package enum MembershipCodec {
             message, cluster: cluster, version: version + 1, fields: [Field(tag: 1, bytes: Array("next".utf8))])
     }
 
+    /// Encodes a message.
     /// - Parameters:
     ///   - cluster: a hash of the cluster's id.
     ///   - fields: the fields of a later version. There may be 254, each shorter than 64 KiB.

@@ -1,17 +1,17 @@
 /// A message of the membership protocol. All messages are one-way, and an answer is a message of its own.
 package struct MembershipMessage: Hashable, Sendable {
     package enum Kind: Hashable, Sendable {
-        /// Are you there, in this incarnation?
+        /// Asks the target whether it is there, in this incarnation.
         case ping(sequence: UInt32, target: NodeID)
-        /// Yes. Or: the node that you asked about has answered me.
+        /// Answers a ping, or reports that the target of a `pingRequest` has answered.
         case ack(sequence: UInt32)
-        /// I am there, but the node that you asked about has not answered me in time.
+        /// Reports that the target of a `pingRequest` has not answered in time. It also shows that the sender is there.
         case nack(sequence: UInt32)
-        /// Ping that node for me.
+        /// Asks the receiver to ping the target on the sender's behalf.
         case pingRequest(sequence: UInt32, target: NodeID)
-        /// Everything that I know. If `isRequest`, send me everything that you know.
+        /// Carries all claims that the sender knows. If `isRequest`, the receiver answers with all that it knows.
         case exchange(isRequest: Bool)
-        /// Only claims.
+        /// Carries only claims.
         case gossip
     }
 

@@ -27,7 +27,8 @@ package struct MembershipSettings: Sendable, Equatable {
     package var healthMax = 8
     /// The time between full exchanges with a random member. Up to half of it is added at random.
     package var exchangeInterval: Int64 = 5_000_000
-    /// With more members than this, exchanges are that much rarer. Each names all members, so a node's traffic stays the same.
+    /// With more members than this, exchanges get rarer in proportion. Each exchange names all members, so a node's
+    /// traffic stays the same.
     package var exchangeMembers: Int = 50
     /// The time between attempts to reach a dead member that the control log still lists.
     package var reconnectInterval: Int64 = 1_500_000

@@ -1,7 +1,7 @@
 internal import Binary
 
-/// What a node cannot do, although it answers. Each of its membership messages carries this.
-/// See docs/decisions/0139-sick-nodes.md.
+/// A node's report of what it cannot do, although it still answers probes. Each of its membership messages carries the
+/// report, and the coordinator uses the reports to find sick nodes. See docs/decisions/0139-sick-nodes.md.
 package struct SelfReport: Hashable, Sendable {
     /// What every node must be able to do. The raw values are sent to other nodes.
     package struct Duties: OptionSet, Hashable, Sendable {
@@ -20,7 +20,8 @@ package struct SelfReport: Hashable, Sendable {
         package static let steps = Duties(rawValue: 32)
         package static let log: Duties = [.controlLog, .records]
 
-        /// What is wrong with a node that fails at these. A hung disk also keeps a node from the others, so it comes first.
+        /// Describes what is wrong with a node that fails at these duties. A hung disk comes first, because it also
+        /// keeps a node from its other duties.
         package var trouble: String? {
             if contains(.disk) { return "its disk does not answer" }
             if !isDisjoint(with: .log) { return "it cannot reach the log" }
@@ -33,7 +34,7 @@ package struct SelfReport: Hashable, Sendable {
     /// A node that the coordinator gives no work.
     package struct BlockedNode: Hashable, Sendable {
         package let name: NodeName
-        /// false if the node is well again, and only waits for the end of its probation.
+        /// False if the node is well again, and only waits for the end of its probation.
         package let isSick: Bool
         package let reason: String
 
@@ -45,29 +46,30 @@ package struct SelfReport: Hashable, Sendable {
     }
 
     package var failing: Duties = []
-    /// The duties that it has just shown to be possible. Without such a witness, a failure may be that of all nodes.
+    /// The duties that this node has just shown to be possible. Unless some node passes a duty, a failure at it may be
+    /// one that all nodes share.
     package var passing: Duties = []
     /// The members that answer others, but not this node.
     package var unreachable: [NodeName] = []
     /// The members that answer this node far later than the others do.
     package var distant: [NodeName] = []
-    /// Only from the coordinator.
+    /// The nodes that get no work. Only the coordinator fills this in.
     package var blockedNodes: [BlockedNode] = []
 
-    /// A message has no more entries of each list.
+    /// The most entries of each list that one message carries.
     package static let entriesMax: Int = 32
 
     package init() {}
 
-    /// Whether the coordinator may have to act on it.
+    /// Whether the coordinator may have to act on this report.
     package var hasTrouble: Bool { !failing.isEmpty || !unreachable.isEmpty || !distant.isEmpty }
 }
 
 extension SelfReport {
-    /// The tag of its field in a membership message.
+    /// The tag of the report's field in a membership message.
     static let tag: UInt8 = 2
 
-    /// Two bytes of duties, and the three lists, each behind its count.
+    /// The encoded report: two bytes of duties, and then the three lists, each after its count.
     var bytes: [UInt8] {
         var writer = ByteWriter()
         writer.put(failing.rawValue)
@@ -85,7 +87,7 @@ extension SelfReport {
         return writer.bytes
     }
 
-    /// It ignores what a later version has added at the end.
+    /// Decodes a report, and ignores what a later version has added at the end.
     init(_ bytes: [UInt8]) throws(MembershipCodecError) {
         var reader = ByteReader(bytes)
         failing = Duties(rawValue: try reader.byte())

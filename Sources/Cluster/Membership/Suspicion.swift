@@ -2,7 +2,8 @@
 struct Suspicion: Sendable {
     let since: Instant
     private(set) var deadline: Instant
-    /// In order of accusation, including the first. At most one more than the wanted confirmations.
+    /// The accusers, in order of accusation. The list has the first accuser and at most the wanted number of
+    /// confirmations.
     private(set) var accusers: [NodeName]
     private let least: Int64
     private let most: Int64
@@ -10,7 +11,8 @@ struct Suspicion: Sendable {
     /// How long this process was held up. The deadline moves by this time.
     private var shift: Int64 = 0
 
-    /// - Parameter members: how many are alive or suspect, including this node.
+    /// Begins a suspicion.
+    /// - Parameter members: how many members are alive or suspect, including this node.
     init(by accuser: NodeName, members: Int, settings: MembershipSettings, now: Instant) {
         since = now
         accusers = [accuser]

@@ -6,7 +6,8 @@ package struct CallTicket: Sendable, Equatable {
     package var number: Int64
     package var isRepetition: Bool
 
-    /// It begins at the time in nanoseconds, so that a node's numbers still grow after a restart.
+    /// The last ticket's number. It begins at the time in nanoseconds, so that a node's numbers still grow after a
+    /// restart.
     private static let last = Atomic<Int64>(Int64(time(nil)) * 1_000_000_000 + Int64.random(in: 0..<1_000_000_000))
 
     package init(number: Int64, isRepetition: Bool) {
@@ -18,7 +19,7 @@ package struct CallTicket: Sendable, Equatable {
         CallTicket(number: last.add(1, ordering: .relaxed).newValue, isRepetition: false)
     }
 
-    /// The number, with a minus for a repetition.
+    /// The ticket as a header's value: its number, with a minus sign for a repetition.
     var header: String { String(isRepetition ? -number : number) }
 
     init?(header: String) {
@@ -27,7 +28,10 @@ package struct CallTicket: Sendable, Equatable {
     }
 }
 
-/// The calls with a ticket that are running on this node, and the last ones that have ended.
+/// Makes sure that a call runs at most once, although its caller repeats it after a broken connection.
+///
+/// The cache holds the running calls that have a ticket, and the last ones that have ended. A repetition gets the first
+/// try's answer. If that answer may have been evicted, the repetition fails instead of running again.
 final class CallCache: Sendable {
     private struct Key: Hashable {
         var caller: NodeName
@@ -37,20 +41,20 @@ final class CallCache: Sendable {
     private struct Ended {
         var key: Key
         var bytes: Int
-        /// In nanoseconds of the monotonic clock.
+        /// When the call ended, in nanoseconds of the monotonic clock.
         var time: Int64
     }
 
     /// The highest numbers among a caller's calls that are no longer kept.
     private struct Forgotten {
         var any: Int64 = 0
-        /// Of those that a repetition began. Their first try may still be on its way.
+        /// The highest number among the calls that a repetition began. Their first try may still be on its way.
         var overtaken: Int64 = 0
     }
 
     private struct State {
         var calls: [Key: (call: IncomingCall, overtook: Bool)] = [:]
-        /// The oldest first.
+        /// The ended calls whose answers are kept, the oldest first.
         var ended: ArraySlice<Ended> = []
         var bytes: Int = 0
         var forgotten: [NodeName: Forgotten] = [:]
@@ -79,7 +83,7 @@ final class CallCache: Sendable {
         return found
     }
 
-    /// The call has ended with an answer of so many bytes. Older answers make room for it.
+    /// Notes that a call has ended with an answer of this size, and evicts older answers to make room.
     func ended(_ ticket: CallTicket, of caller: NodeName, bytes: Int) {
         let now: Int64 = HTTP2Handler.now
         state.withLock { state in

@@ -30,11 +30,12 @@ package enum CallStatus: Int, Sendable, CaseIterable {
 /// The typed error of calls and streams.
 package struct CallError: Error, Equatable, CustomStringConvertible {
     package var status: CallStatus
-    /// The attempt, the value and the limit.
+    /// What was attempted and, where a limit was exceeded, the value and the limit.
     package var message: String
     /// With ``CallStatus/failed``: the method's own error, encoded by the node that served the call.
     package var payload: [UInt8]
-    /// Whether a connection could not be made, although the peer may still be there. It is not sent.
+    /// Whether a failure to connect may be temporary, because the peer may still be there. The flag is not sent to
+    /// other nodes.
     package var mayPass: Bool = false
     /// Whether the peer's host has said that no process listens at its port. It is not sent.
     package var isPortClosed: Bool = false

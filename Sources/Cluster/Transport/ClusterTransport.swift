@@ -40,7 +40,7 @@ package struct TransportEvents: Sendable {
     }
 }
 
-/// This node's end of all connections to its peers. It listens, serves and connects.
+/// Carries all calls and streams between this node and its peers, over HTTP/2. It listens, serves and connects.
 ///
 /// ``start()`` binds the address. ``run()`` serves until ``shutDown()`` is done or its task is cancelled. Peers prove
 /// their identity by TLS certificates, by the cluster's secret or by both. Without either, only loopback addresses can

@@ -6,14 +6,14 @@ struct ServedRequest {
     enum Kind {
         case hello, proof, health
         case call(TransportRoutes.CallHandler)
-        /// It was answered already. The rest of the request is dropped.
+        /// The request was answered already, and the rest of it is dropped.
         case refused
     }
 
     let path: String
     var kind: Kind
     var body: [UInt8] = []
-    /// In nanoseconds of the monotonic clock.
+    /// When the request expires, in nanoseconds of the monotonic clock.
     var expiresAt: Int64
     let timeout: Duration
     var ticket: CallTicket?

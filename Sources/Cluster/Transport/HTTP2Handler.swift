@@ -22,12 +22,12 @@ final class HTTP2Handler: ChannelInboundHandler {
     }
 
     enum Phase {
-        /// Who is on the other side is not known yet.
+        /// The peer's identity is not known yet.
         case handshake
         /// The other side is refused. The connection ends when the answer on this stream is out.
         case refused(HTTP2StreamID)
         case open(Peer)
-        /// No new streams; those that are open go on to their end. nil while the hand-shake is not done.
+        /// No new streams begin, and the open ones go on to their end. The peer is nil if the handshake is not done.
         case draining(Peer?)
         case closed
     }
@@ -67,7 +67,7 @@ final class HTTP2Handler: ChannelInboundHandler {
     /// How many bytes are read from the socket at once. Reads grow to the maximum only while that much data arrives.
     static let reading = AdaptiveRecvByteBufferAllocator(minimum: 2 * 1024, initial: 16 * 1024, maximum: 256 * 1024)
 
-    /// Who is on the other side, from the end of the hand-shake to that of the connection.
+    /// The peer's identity, from the end of the handshake to the end of the connection.
     private var known: Peer? {
         switch phase {
         case .open(let peer): peer
@@ -78,7 +78,7 @@ final class HTTP2Handler: ChannelInboundHandler {
     var peer: PeerIdentity? { known?.identity }
     var purpose: ConnectionPurpose? { known?.purpose }
     private var isClosed: Bool { if case .closed = phase { true } else { false } }
-    /// What a stream's reset means for who used it: the end of the connection takes it along.
+    /// Whether the connection is not open. A stream's reset is then reported as the loss of the connection.
     var isEnding: Bool { if case .open = phase { false } else { true } }
 
     var limits: TransportLimits { shared.limits }
@@ -356,7 +356,7 @@ final class HTTP2Handler: ChannelInboundHandler {
         if startDraining() { session.beginDrain(reason: reason) }
     }
 
-    /// False if the connection was ending already.
+    /// Begins to drain the connection. Returns false if it was ending already.
     @discardableResult
     private func startDraining() -> Bool {
         switch phase {
@@ -391,7 +391,7 @@ final class HTTP2Handler: ChannelInboundHandler {
         tick?.cancel()
         handshakeTimer?.cancel()
         let ended = reason ?? CallError(.unavailable, "the connection to \(connection.address) has ended")
-        // Those who hear of the failure look for another connection at once.
+        // Callers that hear of the failure look for another connection at once, and must not find this one usable.
         connection.markDraining()
         for (_, call) in calls { call.fail(ended) }
         for (_, request) in requests { cutOff(request) }

@@ -82,7 +82,7 @@ package struct HTTP2Session: ~Copyable {
         }
     }
 
-    /// Lends the next bytes to send. nil if there are none now. They are valid only within `body`.
+    /// Passes the next bytes to send to `body`, within which alone they are valid. Returns nil if there are none now.
     package mutating func withOutput<Result>(
         _ body: (UnsafeRawBufferPointer) -> Result
     ) throws(CallError) -> Result? {
@@ -227,7 +227,7 @@ package struct HTTP2Session: ~Copyable {
     /// Changes how many resets the peer may cause.
     package mutating func allowResets(_ limit: RateLimit) { state.allowResets(limit) }
 
-    /// Asks the peer for a heartbeat. It answers with ``HTTP2Event/pong(_:)`` and the same number.
+    /// Sends a PING. The peer answers with ``HTTP2Event/pong(_:)`` and the same number.
     package mutating func ping(_ number: UInt64) {
         withUnsafeBytes(of: number.littleEndian) { bytes in
             _ = nghttp2_submit_ping(

@@ -3,7 +3,7 @@ internal import CNghttp2
 /// The state that the callbacks of one nghttp2 session use. It lives as long as its ``HTTP2Session``.
 final class HTTP2SessionState {
     private let headerBytesMax: Int
-    /// In nanoseconds. It is set before nghttp2 reads, so that callbacks need no clock.
+    /// The current time in nanoseconds. It is set before nghttp2 reads, so that callbacks need no clock.
     var now: Int64
     var events: [HTTP2Event] = []
     /// Received body bytes whose credit was not yet returned to the connection's window.

@@ -18,7 +18,7 @@ package struct ClusterSecret: Sendable, Equatable {
         key = bytes
     }
 
-    /// This secret. Peers that have only the other one are accepted, too.
+    /// Returns this secret, extended so that peers that have only the `other` secret are accepted too.
     package func accepting(_ other: ClusterSecret) -> ClusterSecret {
         var secret = self
         secret.previous = other.key

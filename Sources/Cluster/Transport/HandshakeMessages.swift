@@ -86,7 +86,8 @@ struct HandshakeWelcome: Sendable, Equatable {
     var wireVersion: Int
     var nonce: [UInt8]
 
-    /// - Parameter proofs: an empty one without a secret, and in the transcript.
+    /// Encodes the message.
+    /// - Parameter proofs: the server's proofs. Without a secret, and in the transcript, there is one empty proof.
     func encoded(proofs: [[UInt8]] = [[]]) -> [UInt8] {
         var writer = WireWriter()
         writer.raw(Self.magic)

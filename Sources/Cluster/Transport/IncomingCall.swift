@@ -25,7 +25,8 @@ final class IncomingCall: Sendable {
         state = Mutex(State(body: body))
     }
 
-    /// The outcome goes here instead of to an earlier try, at once if it is known. Returns the number of this try.
+    /// Sends the outcome to `answer` instead of to an earlier try of the same call, at once if the outcome is known.
+    /// Returns the number of this try.
     func answer(to answer: @escaping Answer) -> Int {
         let (outcome, tries) = state.withLock { state -> (OutgoingCall.Outcome?, Int) in
             state.tries += 1
@@ -39,7 +40,7 @@ final class IncomingCall: Sendable {
     /// Cancels the handler's task, because the caller has gone.
     func cancel() { cancellation.give() }
 
-    /// The same, unless the caller has asked again since this try.
+    /// Cancels the handler's task, unless the caller has asked again since this try.
     func cancel(after tries: Int) {
         if state.withLock({ $0.tries == tries }) { cancel() }
     }

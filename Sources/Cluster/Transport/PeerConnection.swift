@@ -37,7 +37,8 @@ package final class PeerConnection: Sendable {
         state.withLock { $0.peer != nil && !$0.isClosed && !$0.isDraining && !$0.isWornOut }
     }
 
-    /// Whether it has opened as many streams as it should. Its present users can continue. It ends when nobody uses it.
+    /// Whether the connection has opened as many streams as it should. Its present users can continue, and it ends when
+    /// nobody uses it.
     var isWornOut: Bool { state.withLock { $0.isWornOut } }
 
     /// Why the connection ended. nil while it is open, or after a proper end.

@@ -1,11 +1,13 @@
 internal import Logging
 internal import Synchronization
 
-/// The connections that this node makes to its peers. Each node and purpose has its own, and streams have separate
-/// ones. They are made when they are needed.
+/// Makes and keeps this node's connections to its peers, so that callers need only name a node.
 ///
-/// A connection leads to one incarnation of a node. If the control log lists another incarnation at that address, or none, the
-/// connection is closed and its pending calls fail.
+/// The owner passes each change of the members to ``update(own:endpoints:)``, and keeps ``run()`` running. A connection
+/// is made when it is first needed. Each node and purpose has its own, and streams have separate ones.
+///
+/// A connection leads to one incarnation of a node. If the control log lists another incarnation at that address, or
+/// none, the connection is closed and its pending calls fail.
 package actor PeerDirectory {
     private struct Key: Hashable {
         var node: NodeID

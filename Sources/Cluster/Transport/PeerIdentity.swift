@@ -1,6 +1,6 @@
 /// A node's identity from the handshake, and the wire version that both sides use on the connection.
 package struct PeerIdentity: Sendable, Hashable, CustomStringConvertible {
-    /// Its incarnation is ``noIncarnation`` while the node has no accepted `Join`.
+    /// The peer's name and incarnation. The incarnation is ``noIncarnation`` while the node has no accepted `Join`.
     package var node: NodeID
     package var wireVersion: Int
 

@@ -1,9 +1,9 @@
-/// Goes on with a peer after a connection to it has broken.
+/// Retries connections and calls, so that one broken connection does not make a healthy peer look lost.
 package enum Reconnection {
     /// Provides a usable connection to the peer, and makes it if necessary.
     package typealias Connect = @Sendable () async throws(CallError) -> PeerConnection
 
-    /// How long a peer is tried that is not known to be gone.
+    /// How long to keep trying a peer that is not known to be gone.
     package static let limit: Duration = .seconds(4)
     /// How long a call goes on after its connection has ended, so that its caller can ask again.
     static let grace: Duration = .seconds(10)

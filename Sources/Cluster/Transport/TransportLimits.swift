@@ -23,7 +23,7 @@ package struct TransportLimits: Sendable, Equatable {
     /// How many streams a peer may have open on a connection: first before it has authenticated, then for each purpose.
     package var strangerStreamsMax = 8
     package var controlStreamsMax = 256
-    /// Far more than the calls and streams of two nodes need.
+    /// The limit for data connections is far more than the calls and streams of two nodes need.
     package var dataStreamsMax = 2 * 64 * 64
     /// After this many streams, a connection's owner gets a new one. It is half of HTTP/2's stream numbers, so that
     /// present users can continue.
@@ -61,7 +61,8 @@ package struct TransportLimits: Sendable, Equatable {
 
     /// How many streams the peer may reset, including resets that it provokes.
     package var resets = RateLimit(burst: 200, perSecond: 33)
-    /// The same for connections for data. There, the end of a generation resets every stream at once.
+    /// How many streams the peer may reset on a data connection, where the end of a generation resets every stream at
+    /// once.
     package var dataResets = RateLimit(burst: 4 * 2 * 64 * 64, perSecond: 64 * 64)
     package var settings = RateLimit(burst: 10, perSecond: 10)
     package var pings = RateLimit(burst: 20, perSecond: 10)
