@@ -4,18 +4,22 @@ internal import Dataflow
 internal import Log
 internal import Synchronization
 
-/// Gives all threads the newest ``Policy``, and changes roles and rights.
+/// Publishes the newest ``Policy`` (the roles and their rights) to all threads, and records changes of it.
+///
+/// Each request needs the policy, so it is rebuilt when the control log changes it, and read without the node's actor.
+/// In a cluster, another node may revoke a right. So ``current`` returns a policy only if this node has read the
+/// control log to its end within the last few seconds.
 @NodeActor final class AccessControl {
-    /// A node that has not read the control log for so long may not know that a right was revoked.
+    /// A node that has not read the control log for this long may not know that a right was revoked.
     private nonisolated static let trust: Duration = .seconds(4)
-    /// How long a request waits for such a node to read on.
+    /// How long a request waits for an out-of-date node to read the control log.
     private nonisolated static let timeout: Duration = .seconds(3)
 
     private nonisolated let context: NodeContext
     private let control: ControlLog
     private let membership: NodeMembership
     private nonisolated let newest: Mutex<(policy: Policy, read: ContinuousClock.Instant)?> = Mutex(nil)
-    /// The first policy, and each one with which the first user comes or the last one goes.
+    /// Announces the first policy, and each policy with which the first user is created or the last user is dropped.
     nonisolated let changed: Events<Policy> = Events()
     /// The offset of the last record that changed the policy, and that of the published policy.
     private var (version, known): (Int64, Int64?) = (-1, nil)
@@ -29,7 +33,7 @@ internal import Synchronization
             case .access, .change, .state: part.version = accepted.offset
             default: break
             }
-            // Before anybody can see a new relation.
+            // The policy is published at once, before any query can see a new relation.
             if part.known != nil { part.publish(read: nil) }
         }
         control.reachedEnd.listen(self) { $0.publish(read: $1) }
@@ -44,10 +48,11 @@ internal import Synchronization
         newest.withLock { $0 = (policy, read) }
     }
 
-    /// nil until the control log was read to its end.
+    /// The newest known policy, or nil until the control log has been read to its end.
     nonisolated var last: Policy? { newest.withLock { $0?.policy } }
 
-    /// nil if it may be out of date. Only a node of a cluster has others who change it.
+    /// The newest policy, or nil if it may be out of date. That can happen only in a cluster, where other nodes change
+    /// it.
     nonisolated var current: Policy? {
         newest.withLock { newest in
             guard let newest, context.cluster == nil || .now - newest.read < Self.trust else { return nil }
@@ -80,17 +85,19 @@ extension NodeRuntime {
     /// The last policy that the node has read. nil while it starts.
     package nonisolated var lastPolicy: Policy? { access.last }
 
-    /// The same, but nil if a change may have been missed for some seconds.
+    /// Like ``lastPolicy``, but nil if the node may have missed a change for some seconds.
     package nonisolated var currentPolicy: Policy? { access.current }
 
+    /// Returns ``currentPolicy``, after waiting for it if necessary.
+    ///
     /// - Throws: `notReady` if the node cannot read the control log.
     package nonisolated func policy() async throws(CoordinationError) -> Policy { try await access.waitForCurrent() }
 
-    /// Learns what other nodes have just changed.
+    /// Reads the control log, to learn of rights that other nodes have just changed.
     package func readAccessUpdates() async { await control.readUpdates() }
 
-    /// `take` is told whether there are users: at the start, and before a change of that takes effect. Call this before
-    /// ``run()``.
+    /// Calls `take` with whether there are users: at the start, and before a change of that takes effect. Call this
+    /// before ``run()``.
     package nonisolated func watchUsers(_ take: @escaping @Sendable (Bool) -> Void) {
         access.changed.listen(self) { take($1.hasUsers) }
     }
@@ -117,7 +124,7 @@ extension NodeRuntime {
     /// Writes a change to the audit log. It is durable when this returns.
     package func audit(_ entry: AuditEntry) async { await audit.record(entry) }
 
-    /// Writes a log-in or a refusal to the audit log soon. Equal ones are counted.
+    /// Writes a log-in or a refusal to the audit log without waiting. Repeated equal entries are only counted.
     package func audit(often entry: AuditEntry) { audit.count(entry) }
 
     /// The newest entries of the audit log, the oldest first.

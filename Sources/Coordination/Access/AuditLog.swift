@@ -3,13 +3,13 @@ internal import Cluster
 internal import Log
 internal import Logging
 
-/// Who did what, from where, and what came of it. This is a stored format.
+/// One entry of the audit log: who did what, from where, and with which outcome. This is a stored format.
 package struct AuditEntry: Hashable, Sendable, Codable {
     package static let done: String = "done"
     package static let refused: String = "refused"
     private static let textMax: Int = 1_000
 
-    /// Microseconds since 1970.
+    /// When the entry was written, in microseconds since 1970.
     package internal(set) var time: Int64 = 0
     package internal(set) var node: String = ""
     package let user: String
@@ -30,11 +30,15 @@ package struct AuditEntry: Hashable, Sendable, Codable {
     }
 }
 
-/// Writes the topic `_dataprism.audit`. Changes have a partition of their own, so no flood of refusals pushes them out.
+/// Writes the topic `_dataprism.audit`, which tells administrators who did what.
+///
+/// ``record(_:)`` writes a change and waits for the log. ``count(_:)`` is for log-ins and refusals, which any client
+/// can cause in large numbers, so it limits and sums them. Changes have a partition of their own, so no flood of
+/// refusals pushes them out.
 @NodeActor final class AuditLog {
     /// How many entries each partition keeps.
     private static let kept: Int64 = 200_000
-    /// Of log-ins and refusals, so many different ones are written in each interval. The others are only counted.
+    /// The most distinct log-ins and refusals that are written in one interval. Further ones are only counted.
     private static let differentMax: Int = 100
     private static let interval: Duration = .seconds(10)
 
@@ -42,7 +46,7 @@ package struct AuditEntry: Hashable, Sendable, Codable {
     private let control: ControlLog
     private var hasTopic: Bool = false
     private var ends: [TopicPartition: Int64] = [:]
-    /// What was written in this interval, and how often it has happened again.
+    /// The entries that were written in this interval, and how often each has recurred since.
     private var repeats: [AuditEntry: Int] = [:]
     private var others: Int = 0
 
@@ -52,7 +56,7 @@ package struct AuditEntry: Hashable, Sendable, Codable {
     }
 
     func record(_ entry: AuditEntry) async {
-        // A task of its own, so that a client cannot avoid the entry by going away.
+        // The write runs in a task of its own, so that a client cannot avoid the entry by disconnecting.
         await Task { await write(entry, to: SystemTopic.changesAudit) }.value
     }
 
@@ -72,7 +76,7 @@ package struct AuditEntry: Hashable, Sendable, Codable {
         Task { await write(entry, to: SystemTopic.entriesAudit) }
     }
 
-    /// Ends the interval.
+    /// Ends the interval, and writes the counts of its repeated entries.
     func writeCounts() async {
         var counts: [AuditEntry: Int] = exchange(&repeats, with: [:])
         counts[AuditEntry(.node, user: "", "other log-ins and refusals", outcome: "counted")] = exchange(
@@ -83,7 +87,7 @@ package struct AuditEntry: Hashable, Sendable, Codable {
         }
     }
 
-    /// What the log does not take, as on a full disk, is in the node's own log.
+    /// Appends an entry. If the log refuses it, as on a full disk, the entry goes to the node's own log output instead.
     private func write(_ entry: AuditEntry, to partition: TopicPartition) async {
         var entry: AuditEntry = entry
         entry.time = WallClock.microseconds

@@ -4,19 +4,22 @@ internal import Lake
 internal import Log
 internal import Logging
 
-/// Runs a ``TopicArchiver`` for each topic with an archive, one at a time, on the node that drives the epochs.
+/// Schedules the work on archives, on the node that drives the epochs. ``orders()`` returns one job for each topic with
+/// an archive, which runs the topic's ``TopicArchiver``, and one for each dropped archive, which deletes its files.
+///
+/// Only one job or erasure works at a time, as the only writer of the archive's index. A new driver fences that writer.
 @NodeActor final class Archiver {
     private let context: NodeContext
     private let control: ControlLog
     private let generation: CurrentGeneration
     private let holds: SnapshotHolds
     private let snapshots: Snapshots
-    /// nil until there is work, and after the index has refused a change.
+    /// The shared resources. This is nil until there is work, and again after the index has refused a change.
     private var tools: TopicArchiver.Tools?
-    /// By folder.
+    /// The archiver of each topic, by its folder.
     private var topics: [String: TopicArchiver] = [:]
     private var wanted = ByCatalog<[String]>()
-    /// That of the catalog when the index was last read.
+    /// The catalog version at which the index was last read.
     private var version: Int64?
     private var isBusy: Bool = false
     private var erasures: Int = 0
@@ -34,7 +37,7 @@ internal import Logging
 
     static let job: String = "archive"
 
-    /// The generation is over.
+    /// Drops the writer and all cached state, because the generation is over.
     func close() {
         tools = nil
         topics = [:]
@@ -55,9 +58,9 @@ internal import Logging
         }
     }
 
-    /// - Parameter name: a topic, or the folder of a dropped one with a slash.
+    /// Does one step of a job. `name` is a topic, or the folder of a dropped topic followed by a slash.
     private func step(_ name: String, _ log: ArchivedLog) async throws -> Wake {
-        // An erasure says itself when its records may go.
+        // Archiving pauses during an erasure, which decides itself when its records may leave the log.
         guard erasures == 0, !control.state.catalog.releases.erasures.contains(where: { $0.work?.topic == name }) else {
             return .after(.seconds(1))
         }
@@ -97,7 +100,7 @@ internal import Logging
         throw CancellationError()
     }
 
-    /// nil if the topic has no archive, and shall have none.
+    /// Returns the archiver of a topic, or nil if the topic has no archive and should have none.
     private func archiver(of name: String, _ tools: TopicArchiver.Tools) async throws -> TopicArchiver? {
         if tools.log.index.state[name] == nil, let table: TableSchema = control.state.archivingTable(of: name)?.schema,
             table.isArchived
@@ -143,10 +146,10 @@ internal import Logging
 }
 
 extension NodeContext {
-    /// nil for a log that is not stored.
+    /// The log together with its archive, or nil for a log that is not a `StoredLog`.
     var archived: ArchivedLog? { log as? ArchivedLog }
 
-    /// Lets go of the archives of topics that are being deleted. The driver deletes their files.
+    /// Detaches the archives from topics that are being deleted. The driver then deletes their files.
     @NodeActor func dropArchives(
         of names: [String], if isMarked: @NodeActor (String) async throws(CoordinationError) -> Bool
     ) async throws(CoordinationError) {
@@ -154,7 +157,7 @@ extension NodeContext {
         let state: ArchiveIndex.State = try await once { () async throws(LogError) in try await index.read() }
         guard configuration.archive != nil || names.contains(where: { state[$0] != nil }) else { return }
         while true {
-            // From here on, the driver can add no archive without shutting this writer out.
+            // From here on, the driver cannot add an archive without fencing this writer.
             let writer: any LogWriter = try await retrying { () async throws(LogError) in try await index.openWriter() }
             var heads: [ArchivedTopic.Head] = []
             for name in names {

@@ -3,17 +3,17 @@ internal import Dataflow
 internal import Lake
 internal import Log
 
-/// What operators see of the archive of a topic.
+/// The archive of one topic, as it is listed for administrators.
 package struct ArchiveLine: Sendable {
     package let topic: String
-    /// Of its Iceberg table. nil without `--archive`.
+    /// The location of the archive's Iceberg table, or nil without `--archive`.
     package let location: String?
     package let files, bytes, rows: Int
-    /// The files that it still reads in the folder of the log that this one is a copy of.
+    /// How many of the files still lie in the folder of the log that this log is a copy of.
     package let borrowedFiles: Int
-    /// The append time of its newest record.
+    /// The append time of the newest archived record.
     package let newest: Int64?
-    /// The offsets that only the archive has.
+    /// How many offsets are only in the archive, and no longer in the log.
     package let moved: Int64
 }
 

@@ -4,24 +4,27 @@ internal import Lake
 internal import Log
 internal import Reading
 
-/// Writes records of one partition to the archive. They come from the log or from the archive itself, so the same work
-/// adds new records, merges files, follows a new version of the table, erases, and takes over the files of another log.
+/// Writes records of one partition to archive files, for ``TopicArchiver``. A value reflects the table at the moment of
+/// its creation.
+///
+/// The records come from the log or from the archive itself. So ``write(_:all:)`` alone adds new records, merges files,
+/// follows a new version of the table, erases records, and takes over the files of another log.
 struct SegmentArchiver: Sendable {
     private let log: ArchivedLog
     private let reader: ArchiveReader
     private let head: ArchivedTopic.Head
     let partition: TopicPartition
-    /// The control log has let go of the records below it.
+    /// The offset below which the control log has trimmed the partition.
     let trimmed: Int64
-    /// nil if no table reads the topic.
+    /// The table that archives the topic, or nil if no table reads it.
     private let table: TableSchema?
-    /// Where its records have once begun, and where they begin now.
+    /// The offset at which the table's records originally began (`first`), and at which they begin now (`start`).
     private let first, start: Int64
-    /// Records below it show no rows, because the table was truncated.
+    /// Records below this offset yield no rows, because the table was truncated.
     private let swept: Int64
-    /// What came of the records below `start`.
+    /// The event times that the records below `start` have established.
     private let origins: Origins
-    /// Besides those that the table names.
+    /// The records to erase, besides those that the table lists as erased.
     var erased: OffsetSet = OffsetSet()
 
     init(
@@ -41,6 +44,7 @@ struct SegmentArchiver: Sendable {
 
     var segments: [ArchiveSegment] { log.index.state.all[head.folder]?.segments[partition.partition] ?? [] }
 
+    /// Gives the edition that a file with these offsets should have. A file with another edition is outdated. This is
     /// nil without a table.
     private var editions: ((Range<Int64>) -> UInt64)? {
         guard let own = table?.editions(in: partition.partition, start: first) else { return nil }
@@ -53,7 +57,8 @@ struct SegmentArchiver: Sendable {
         return segments.first { $0.home != reader.place.home || edition?($0.offsets) ?? $0.edition != $0.edition }
     }
 
-    /// Writes files, and returns what makes them count. Unless it takes `all` offsets, it ends after the first file.
+    /// Writes files for these offsets, and returns the change of the index that adds them. Unless `all` is true, this
+    /// stops after the first file.
     func write(_ offsets: Range<Int64>, all: Bool) async throws -> ArchiveIndex.Change {
         var made: [ArchiveSegment] = []
         var before: ArchiveSegment? = segments.last { $0.offsets.upperBound == offsets.lowerBound }
@@ -92,7 +97,8 @@ struct SegmentArchiver: Sendable {
 }
 
 extension ArchivedTopic.Head {
-    /// With the columns of a table. Those that have kept their name and type keep their numbers.
+    /// Returns the head with the table's present columns. Columns that have kept their name and type keep their field
+    /// ids.
     func following(_ table: TableSchema) -> ArchivedTopic.Head {
         var new: ArchivedTopic.Head = self
         new.fields = table.archivedColumns.map { column in

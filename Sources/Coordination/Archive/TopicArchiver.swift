@@ -3,9 +3,16 @@ internal import Dataflow
 internal import Lake
 internal import Log
 
-/// Keeps the archive of one topic. Each step can be cut short and repeated: a file counts once the index names it.
+/// Maintains the archive of one topic: Parquet files that hold the topic's records, and that other engines can read as
+/// an Iceberg table. With an archive, old records can leave the log without being lost.
+///
+/// ``Archiver`` calls ``advance(below:makesSnapshots:)`` repeatedly. Each call does a little of whatever is due:
+/// expiring files, writing new records, trimming the log, publishing to Iceberg, and merging small files.
+///
+/// A file is part of the archive only once the archive's index names it, so each step can be interrupted and repeated.
+/// The log is trimmed only after the files with its records were read back.
 @NodeActor final class TopicArchiver {
-    /// What all topics share while the index has one writer.
+    /// The resources that the archivers of all topics share, for as long as one writer of the index is valid.
     struct Tools: Sendable {
         let log: ArchivedLog
         let reader: ArchiveReader
@@ -23,16 +30,17 @@ internal import Log
     private let holds: SnapshotHolds
     private let snapshots: Snapshots
     private let iceberg: any ArchiveTable
-    /// When files were read back whole, as long as the log has their records.
+    /// When each file was last read back in full, before its records leave the log.
     private var checked: [ArchiveSegment: ContinuousClock.Instant] = [:]
-    /// Those that are damaged or missing.
+    /// The files that are damaged or missing.
     private var damaged: Set<ArchiveSegment> = []
-    /// The version that other engines see, when that was made sure, and the files that their snapshots have.
+    /// The version of the index that was last published to Iceberg, when that was, and the files that Iceberg's
+    /// snapshots name.
     private var shown: (version: Int64, time: ContinuousClock.Instant, files: Set<String>)?
     private var mayHaveLeftovers: Bool = true
     private var nextTrim: ContinuousClock.Instant = .now
 
-    /// So many records do not wait for the interval.
+    /// Once this many records wait, they are archived without waiting for the interval.
     private static let waitingMax: Int64 = 1 << 20
 
     init(
@@ -54,7 +62,7 @@ internal import Log
         }
     }
 
-    /// One for each partition, with the table as it is now.
+    /// Returns a ``SegmentArchiver`` for each partition, for the table as it is now.
     private func sealings() async throws -> [SegmentArchiver] {
         let (state, old): (ControlState, ArchivedTopic) = (control.state, try archived)
         let head: ArchivedTopic.Head = table.map(old.head.following) ?? old.head
@@ -71,7 +79,7 @@ internal import Log
         let all: [SegmentArchiver] = try await sealings()
         let version: Int64 = try archived.version
         var failure: (any Error)?
-        // One file that is lost must not stop all else.
+        // A lasting failure, such as one lost file, is remembered for later and must not stop the other steps.
         func attempt(_ step: @NodeActor () async throws -> Void) async throws {
             do { try await step() } catch {
                 mayHaveLeftovers = true
@@ -96,7 +104,7 @@ internal import Log
         if all.allSatisfy({ $0.outdated == nil }) {
             // Other engines get six intervals to finish a query.
             try await attempt { try await show(grace: min(6 * (table?.archiveInterval ?? 600_000_000), 3_600_000_000)) }
-            // Other engines must have seen a file, or its merge would bring them new rows.
+            // Files are merged only after they were published. Otherwise a merge would bring other engines new rows.
             for own in all where table != nil { try await attempt { try await merge(own) } }
         }
         guard let failure else { return try archived.version != version }
@@ -110,9 +118,10 @@ internal import Log
         throw failure
     }
 
-    /// Returns when no file has these records any more.
+    /// Rewrites the archive so that no file has these records any more.
     ///
-    /// - Parameter emptiesLog: whether the log cannot overwrite them, and so gives all that it has to the archive.
+    /// - Parameter emptiesLog: whether the log cannot overwrite the records, and must instead move its older records to
+    ///   the archive.
     func erase(_ records: OffsetSet, emptiesLog: Bool) async throws {
         if table == nil {
             var head: ArchivedTopic.Head = try archived.head
@@ -125,7 +134,7 @@ internal import Log
             try await expire(own)
             for bad in own.segments where damaged.contains(bad) { try await write(bad.offsets, own) }
             while let old: ArchiveSegment = own.outdated { try await write(old.offsets, own) }
-            // The records that a table names have outdated their files.
+            // Files with records that the table lists as erased were outdated, and have been rewritten above.
             let rest: [Range<Int64>] = table?.erased == records ? [] : records.ranges[own.partition.partition] ?? []
             for old in own.segments where !rest.overlapping(old.offsets).isEmpty { try await write(old.offsets, own) }
             if emptiesLog, table?.isArchived == true { try await takeFromLog(own) }
@@ -156,7 +165,8 @@ internal import Log
         damaged = damaged.filter { $0.partition != own.partition.partition || !$0.offsets.overlaps(offsets) }
     }
 
-    /// Verdicts depend on earlier records, so files are written in order.
+    /// Writes the partition's next file, if one is due. Files are written in order, because whether a record is late
+    /// depends on earlier records.
     private func seal(_ own: SegmentArchiver, inLog: Range<Int64>) async throws {
         if let old: ArchiveSegment = own.outdated { return try await write(old.offsets, own) }
         let next: Int64 = own.segments.last?.offsets.upperBound ?? inLog.lowerBound
@@ -181,16 +191,17 @@ internal import Log
         }
     }
 
-    /// Gives up the files whose records the control log has let go.
+    /// Drops the files whose records the control log has trimmed.
     private func expire(_ own: SegmentArchiver) async throws {
         let trimmed: Int64 = own.trimmed
         guard let first: ArchiveSegment = own.segments.first, first.offsets.lowerBound < trimmed else { return }
-        // A file with newer records, too, is written again, but not after each step of a retention.
+        // A file that also has newer records must be rewritten. That is put off, so that it does not happen at each
+        // step of a retention.
         let isOverdue: Bool = table?.retention.map { WallClock.microseconds - first.oldest - $0 > $0 / 4 } != false
         guard first.offsets.upperBound <= trimmed || isOverdue else { return }
         let end: Int64 = try await holds.all().reduce(trimmed) { min($0, $1.limit(of: own.partition)) }
         guard first.offsets.upperBound <= end || end == trimmed else { return }
-        // Otherwise they would be archived again.
+        // The log is trimmed first, because the records would otherwise be archived again.
         try await tools.log.trim(own.partition, below: end)
         guard first.offsets.upperBound <= end else { return try await write(end..<first.offsets.upperBound, own) }
         mayHaveLeftovers = true
@@ -208,7 +219,7 @@ internal import Log
         checked[segment] = .now
     }
 
-    /// Deletes old records from the log, once their files were read back. A start from the newest snapshot needs none of them.
+    /// Deletes old records from the log, once their files were read back and the newest snapshot covers them.
     private func trimLog(_ all: [SegmentArchiver], _ bounds: [TopicPartition: PartitionBounds], makesSnapshots: Bool)
         async throws
     {
@@ -222,7 +233,8 @@ internal import Log
             guard let last: Int64 = own.segments.last?.offsets.upperBound, last > earliest else { continue }
             let end: Int64 = min(
                 last, try await tools.log.recent.offset(own.partition, atOrAfter: WallClock.microseconds - retention))
-            // The original of a restored log may delete its files at any time.
+            // Records stay while any file belongs to the original of a restored log, which may delete its files at any
+            // time.
             guard end > earliest, own.segments.allSatisfy({ $0.home == tools.reader.place.home }) else { continue }
             files += own.segments.filter { $0.offsets.overlaps(earliest..<end) }
             below[own.partition] = end
@@ -265,7 +277,8 @@ internal import Log
         let (files, root): (any FileStore, String) = (tools.reader.place.files, "\(tools.reader.place.home)/\(folder)/")
         var left: [String: Int] = try await files.list(root + "data/")
         let missing: [ArchiveSegment] = all.filter { left.removeValue(forKey: root + $0.name) != $0.bytes }
-        // The index may be from an older image of the disk. Then the other files have these records.
+        // The index may be from an older image of the disk. The files that it does not name then have these records, so
+        // none is deleted.
         if let first: ArchiveSegment = missing.first {
             damaged.formUnion(missing)
             throw LakeError(
@@ -275,7 +288,8 @@ internal import Log
         }
         for name in kept { left[root + name] = nil }
         guard !left.isEmpty else { return }
-        // A later writer would have shut this one out before its first file. So the list has none of these.
+        // This append fails if a later writer has fenced this one, which it does before writing a file. So if it
+        // succeeds, the list has no file of a later writer.
         try await tools.append(.head(head))
         for name in left.keys { try await files.delete(name) }
     }

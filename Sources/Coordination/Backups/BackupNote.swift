@@ -1,12 +1,12 @@
 internal import FoundationEssentials
 package import Log
 
-/// That a backup was made. The command notes it in the log, because nodes know nothing else of backups.
-/// The last record of `_dataprism.backups` has the newest notes, as JSON.
+/// A note that a backup was made. The backup command writes it to the log, because nodes would otherwise know nothing
+/// of backups. The last record of `_dataprism.backups` has the newest notes, as JSON.
 package struct BackupNote: Sendable, Codable {
     package var place: String
     package var number: Int
-    /// Microseconds since 1970.
+    /// When the backup was made, in microseconds since 1970.
     package var time: Int64
     package var epoch: Int64
     package var bytes: Int
@@ -25,7 +25,9 @@ package struct BackupNote: Sendable, Codable {
         return try JSONDecoder().decode([BackupNote].self, from: Data(bytes))
     }
 
-    /// - Parameter deleted: the numbers of the backups that its place no longer has.
+    /// Adds this note to the log.
+    ///
+    /// - Parameter deleted: the numbers of the backups that have been deleted from the same place.
     package func write(to log: any EventLog, deleted: [Int]) async throws {
         let others: [BackupNote] = try await Self.all(in: log).filter {
             $0.place != place || $0.number < number && !deleted.contains($0.number)

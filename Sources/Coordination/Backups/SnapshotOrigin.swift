@@ -3,14 +3,16 @@ internal import Cluster
 internal import Dataflow
 package import Log
 
-/// What a snapshot says of the log that it was made of. That is enough to found a new log.
+/// The description of its log that each snapshot carries. With it, ``found(content:connectors:)`` can create a new log
+/// from the snapshot alone, after the original log was lost.
 ///
-/// As a text, it is a line with the manifest and a line with the compacted state. This is a stored format.
+/// The text is one line with the manifest and one line with the compacted control state. This is a stored format.
 package struct SnapshotOrigin: Sendable {
     package let manifest: SnapshotManifest
     private let folded: CompactedState
 
-    /// The line of a state. With many views it is long, so it is kept until the catalog changes.
+    /// The encoded control state. With many views it is long, so it is cached until the catalog, the suspended views or
+    /// the rights change.
     struct StateLine: Sendable {
         private let catalogVersion: Int64
         private let suspended: Int
@@ -54,20 +56,20 @@ package struct SnapshotOrigin: Sendable {
         return (label.manifest.allFiles, label.sizes)
     }
 
-    /// A new log, and what it lacks. All lists have names, in order.
+    /// The contents of a new log, and what it lacks compared with the original. All lists hold sorted names.
     package struct BootstrapPlan {
         package var cut: LogImage
         /// Tables that have lost their rows.
         package var emptied: [String]
         /// Views and sinks that the snapshot does not have.
         package var lacking: [String]
-        /// Sinks and sources of which nobody knows how far they had got.
+        /// The sinks and sources whose progress in the lost log is unknown.
         package var stopped: [String]
     }
 
-    /// The log as if all records that the snapshot covers had been deleted, and no others had come.
+    /// Plans a new log, as if all records that the snapshot covers had been deleted and no others had arrived.
     ///
-    /// - Parameter content: the snapshot's other text.
+    /// - Parameter content: the snapshot's encoded `SnapshotContent`.
     package func found(content: String, connectors: ConnectorRegistry) throws -> BootstrapPlan {
         let content: SnapshotContent = try ControlCodec.decodeValue(Array(content.utf8))
         guard let frontier = Frontier(token: manifest.frontier) else {
@@ -92,7 +94,7 @@ package struct SnapshotOrigin: Sendable {
         (offsets[SystemTopic.control], offsets[SystemTopic.epochs]) = (state.nextOffset, 0)
         var records: [TopicPartition: ([[UInt8]], Int64)] = [
             SystemTopic.control: (try StateChunks.records(of: folded, at: state.nextOffset), now),
-            // Its time says how many epochs the lost log can have reached.
+            // The record gets the snapshot's time, which bounds how many epochs the lost log can have reached.
             SystemTopic.epochs: ([try ControlCodec.encode(epoch)], manifest.time),
         ]
         if let clock = manifest.clock, tick > 0 {
@@ -120,7 +122,8 @@ package struct SnapshotOrigin: Sendable {
         throws(CoordinationError) -> ControlState
     {
         var (folded, whole, state) = (folded, manifest, ControlState(connectors))
-        // The records are gone, whether or not the fold would allow that.
+        // The manifest is made to look complete, because the records are gone whether or not the control state would
+        // allow the trim.
         (whole.controlVersion, whole.without) = (.max, [])
         folded.snapshots = [whole]
         func apply(_ record: ControlRecord) throws(CoordinationError) {

@@ -2,7 +2,7 @@ internal import Actors
 internal import Cluster
 package import Log
 
-/// What a copy of a log needs before its first node starts. Nothing else may use the log meanwhile.
+/// Prepares a copy of a log for its first node. Nothing else may use the log meanwhile.
 extension StartCheck {
     /// The topics of the log that tables read.
     package var storedTopics: Set<String> { Set(state.orderedTopics.filter(\.plan.origin.isStored).map(\.plan.name)) }
@@ -19,8 +19,8 @@ extension StartCheck {
             [PartitionAppend(partition: SystemTopic.control, records: records)], idempotency: nil)
     }
 
-    /// Leaves out the numbers of all epochs that the original can have reached since: one for each 100 microseconds,
-    /// and some for clocks that differ. Sinks name their files and requests by epochs, and must not use a name twice.
+    /// Skips the numbers of all epochs that the original can have reached since: one for each 100 microseconds, plus a
+    /// margin for clocks that differ. Sinks name their files and requests by epochs, and must not use a name twice.
     package func skipEpochs(in log: any EventLog) async throws {
         guard var (record, time) = last else { return }
         time = max(WallClock.microseconds - time, 0)
@@ -29,7 +29,7 @@ extension StartCheck {
         record.term = Term(writer.epoch)
         var epochs = EpochLog()
         var append: PartitionAppend = try epochs.append(record)
-        // It does not follow the earlier ones, so these go.
+        // The new record does not follow the earlier records, so they are deleted.
         append.neededFrom = .max
         _ = try await writer.append([append], idempotency: nil)
     }

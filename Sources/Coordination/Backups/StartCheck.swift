@@ -2,15 +2,17 @@ package import Actors
 internal import Dataflow
 package import Log
 
-/// Says whether a node could start on a log and its snapshots, without starting one. It folds the control log and chooses
-/// a snapshot as a start does.
+/// Says whether a node could start from a log and its snapshots, without starting one. This is how a backup is checked.
+///
+/// The initialiser applies the control log and finds the last epoch. ``start(_:)`` then chooses a snapshot by the same
+/// rules as a real start. Neither changes the log.
 package struct StartCheck: Sendable {
     let state: ControlState
     /// The newest epoch, and when it was recorded.
     let last: (record: EpochRecord, time: Int64)?
     private let sinkRecords: [RelationID: SinkRecord]
 
-    /// The topics whose records it needs. Those of a log in use must be read in this order.
+    /// Selects the topics whose records the check needs. If the log is in use, they must be read in this order.
     package static var topics: [(String) -> Bool] {
         [
             { $0 == SystemTopic.control.topic }, { $0.hasPrefix(SystemTopic.prefix + "sink.") },
@@ -54,7 +56,7 @@ package struct StartCheck: Sendable {
         } else {
             var search = StateChunks.Search()
             for (offset, time, value) in records { search.add(value, offset: offset, time: time) }
-            // Its chunks follow, so what is wrong with it shows below.
+            // The result is ignored, because the state's chunks are applied below too, where any problem shows.
             if let found: StateChunks.Found = search.found() { _ = state.begin(with: found) }
         }
         for (offset, time, value) in records where offset >= state.nextOffset {
@@ -89,15 +91,15 @@ package struct StartCheck: Sendable {
     /// The snapshots that the log keeps, the newest last.
     package var snapshots: [SnapshotManifest] { state.snapshots }
 
-    /// Tables whose records are in files or in topics of others. The log has no copy of them.
+    /// The tables whose records are in files or in external topics. The log has no copy of those records.
     package var outsideTables: [String] {
         state.orderedTopics.filter { $0.plan.origin.outside != nil }.flatMap { $0.tables.map(\.schema.name) }
     }
 
-    /// Sinks with a target: their names by their ``Holds`` numbers.
+    /// The names of the sinks that have a target, by their numbers in ``Holds``.
     package var sinks: [Int64: String] { state.holdableSinks }
 
-    /// The same for tables that a connector feeds.
+    /// The names of the tables that a connector feeds, by their numbers in ``Holds``.
     package var sources: [Int64: String] { state.holdableSources }
 
     /// See ``ControlState/holdableTargets``.
@@ -109,10 +111,10 @@ package struct StartCheck: Sendable {
     /// All ways to log in that the log has. nil if it has none.
     package var logIns: HeldLogIns? { HeldLogIns(state.access) }
 
-    /// The epoch of the snapshot that a start would begin with, or nil if it would replay the log. And what it would
-    /// lack, if anything.
+    /// Returns the epoch of the snapshot that a start would begin with (nil if it would replay the log), and what the
+    /// start would lack, if anything.
     ///
-    /// - Parameter contents: by epoch, the text of each snapshot whose files are all whole, or else what is wrong.
+    /// - Parameter contents: by epoch, the text of each snapshot whose files are all intact, or else what is wrong.
     /// - Throws: if no node would start.
     package func start(
         _ contents: [Epoch: Result<String, CoordinationError>]

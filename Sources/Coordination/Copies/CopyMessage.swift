@@ -3,25 +3,26 @@ internal import Cluster
 internal import Dataflow
 internal import Log
 
-/// What nodes send each other about copies of shards, on the path of requests for rows.
+/// A message between nodes about the copies of shards. It travels on the same path as requests for rows.
 ///
 /// A message is the byte ``mark``, a byte for its kind, some little-endian numbers, and a body.
 enum CopyMessage {
-    /// Asks only for an answer.
+    /// Checks that the node answers.
     case ping
     /// The next entries of a node's ``CopyOutbox``. The answer is a ``Receipt``.
     case entries(Origin, CopyBatch)
-    /// A ``ShardRequest`` for the member with this place in the generation. The copy must have the entries up to that number.
+    /// A ``ShardRequest`` for the copy of the member with the index `place`. The copy must have the entries up to
+    /// `needed`.
     case read(place: Int, needed: Int64, request: [UInt8])
 
-    /// Whose shards are copied.
+    /// Identifies the member whose shards are copied.
     struct Origin: Sendable {
         var generation: Generation
         var place: Int
         var workers: Range<Int>
     }
 
-    /// How many more bytes the copy takes. nil if it has dropped its rows.
+    /// The answer to new entries. `room` is how many more bytes the copy takes, or nil if it has dropped its rows.
     struct Receipt {
         var room: Int?
 
@@ -34,7 +35,7 @@ enum CopyMessage {
 
     private enum Kind: UInt8 { case ping, entries, read }
 
-    /// No CBOR begins with this byte, and no ``ProgramRequest``.
+    /// The first byte of each message. Neither CBOR nor a ``ProgramRequest`` begins with this byte.
     private static let mark: UInt8 = 0xFE
 
     func encoded() -> [UInt8] {

@@ -4,7 +4,12 @@ internal import Dataflow
 internal import Log
 internal import Synchronization
 
-/// Keeps the copies of this node's shards current on one other node, for one generation.
+/// Keeps copies of this node's shards up to date on one other node (the holder), for one generation. Queries read the
+/// copies if this node fails (``FailoverReader``).
+///
+/// The workers put their changes into `outbox`, and ``run(_:beside:)`` delivers them to the holder's ``CopyStore``.
+/// Each step waits briefly for its delivery. Copies are best effort: if a delivery fails, the copy starts again, and
+/// the pipeline goes on.
 package final class CopySender: Sendable {
     private let origin: CopyMessage.Origin
     private let holder: NodeID
@@ -13,15 +18,16 @@ package final class CopySender: Sendable {
     /// The number of the last entry that the holder has, and how many more bytes it takes.
     private let delivered = Atomic<Int64>(0)
     private let room = Atomic<Int>(0)
-    /// Set from a failed or late delivery until the next one that works.
+    /// True from a failed or late delivery until the next delivery that works.
     private let isBehind = Atomic<Bool>(false)
-    /// Each is notified after a delivery.
+    /// Both signals are notified after each delivery.
     private let stepSignal = AsyncSignal()
     private let rowsSignal = AsyncSignal()
 
     /// How long a step waits for the delivery of its changes.
     private static let stepTimeout: Duration = .milliseconds(100)
-    /// How often it looks for relations without a copy, and asks the holder for its room.
+    /// How often the sender looks for relations without a copy. `roomInterval` is how often it asks an idle holder for
+    /// its room.
     private static let lookInterval: Duration = .milliseconds(500)
     private static let roomInterval: Duration = .seconds(10)
 
@@ -31,8 +37,8 @@ package final class CopySender: Sendable {
         self.membership = membership
     }
 
-    /// Returns when the holder has a step's changes, so that it has each epoch before any query asks for that. A holder that is
-    /// late holds up one step, and no further ones.
+    /// Waits until the holder has a step's changes, so that it has each epoch before any query asks for it. A holder
+    /// that is late delays only one step, and no further steps until it has caught up.
     func awaitDelivery(of reports: [StepReport]) async {
         let needed: Int64 = reports.compactMap(\.copied).max() ?? 0
         let deadline: ContinuousClock.Instant = .now + Self.stepTimeout
@@ -59,7 +65,7 @@ package final class CopySender: Sendable {
                     continue
                 }
                 await rowsSignal.wait(atMost: Self.lookInterval)
-                // The first rows of a copy take a third of the time at most.
+                // The pause keeps the initial copying of rows to about a third of the time.
                 await pause.wait(atMost: min((.now - began) * 2, Self.lookInterval))
             }
         }
@@ -89,7 +95,7 @@ package final class CopySender: Sendable {
         do throws(CoordinationError) {
             return CopyMessage.Receipt(try await membership.fetchRows(message.encoded(), holder, .seconds(10)))
         } catch {
-            // Whatever is wrong with the holder shows elsewhere. Its copy begins anew.
+            // Trouble with the holder is reported elsewhere. The copy starts again.
             return CopyMessage.Receipt(room: nil)
         }
     }

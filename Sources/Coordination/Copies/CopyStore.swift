@@ -3,7 +3,10 @@ internal import Dataflow
 internal import Log
 internal import Synchronization
 
-/// The copies that this node keeps of other nodes' shards. They take only spare memory.
+/// Keeps this node's copies of other nodes' shards, and answers reads from them while their owners do not.
+/// ``CopySender``s on those nodes send the changes, and ``answer(_:)`` handles all their messages.
+///
+/// Copies use only spare memory, and are dropped when the process needs it.
 final class CopyStore: Sendable {
     private struct Key: Hashable {
         let generation: Generation
@@ -12,7 +15,7 @@ final class CopyStore: Sendable {
 
     private struct State {
         var copies: [Key: ShardCopies] = [:]
-        /// Queries no longer see earlier generations.
+        /// The oldest generation that queries still see. Copies of earlier generations are refused.
         var oldest: Generation = 0
         /// The last result of ``CopyStore/room``, and when it was found, in nanoseconds.
         var room: (bytes: Int, time: Int64) = (0, 0)
@@ -21,7 +24,7 @@ final class CopyStore: Sendable {
     private let state = Mutex(State())
     private let memory: MemoryBudget
 
-    /// Asking the kernel for each epoch would cost too much. In nanoseconds.
+    /// For how many nanoseconds ``room`` is cached, because asking the kernel in each epoch would cost too much.
     private static let roomTime: Int64 = 100_000_000
 
     init(memory: MemoryBudget) { self.memory = memory }

@@ -3,9 +3,11 @@ internal import Cluster
 internal import Log
 internal import Synchronization
 
-/// Reads another node's shards, and their copies while that node does not answer.
+/// Keeps queries answered while a node is down but not yet removed. It reads another node's shards, and falls back to
+/// their copies on a third node, or on this one, while the owner does not answer.
 ///
-/// A read that takes long may just be a large one. So the copy is asked only if the owner also leaves a ping unanswered.
+/// A read that takes long may just be large. So the copy is asked only if the read fails, or if the owner also leaves a
+/// ping unanswered. A copy answers only if it has all changes that the served epoch needs.
 final class FailoverReader: Sendable {
     enum Holder {
         case here(CopyStore)
@@ -18,7 +20,8 @@ final class FailoverReader: Sendable {
     private let membership: ClusterContext
     /// The number of the last entry that the copy needs for the epochs that queries see here. 0 before it has begun.
     private let needed = Atomic<Int64>(0)
-    /// Until this time in nanoseconds, reads also go to the copy at once.
+    /// Until this time, in nanoseconds of the monotonic clock, the owner counts as silent and reads also go to the copy
+    /// at once.
     private let silentUntil = Atomic<Int64>(0)
 
     /// How long a read, and then a ping, may take.
@@ -26,7 +29,7 @@ final class FailoverReader: Sendable {
     private static let pingInterval: Duration = .milliseconds(100)
     private static let silentTime: Int64 = 1_000_000_000
 
-    /// - Parameter place: the owner's place among the generation's members.
+    /// - Parameter place: the owner's index among the generation's members.
     init(for owner: NodeID, place: Int, holder: Holder, _ membership: ClusterContext) {
         self.owner = owner
         self.place = place
@@ -34,7 +37,8 @@ final class FailoverReader: Sendable {
         self.membership = membership
     }
 
-    /// Call it before queries see the epoch that needs these entries.
+    /// Notes that the copy must have the entries up to `number`. Call this before queries see the epoch that needs
+    /// them.
     func expect(_ number: Int64) { needed.max(number, ordering: .releasing) }
 
     func fetch(_ request: [UInt8], within limit: Duration) async throws(CoordinationError) -> [UInt8] {
@@ -77,7 +81,7 @@ final class FailoverReader: Sendable {
         return false
     }
 
-    /// nil if the copy cannot answer.
+    /// Sends the request to the copy. Returns nil if the copy cannot answer.
     private func askCopy(_ request: [UInt8], _ limit: Duration) async -> [UInt8]? {
         let message: CopyMessage = .read(place: place, needed: needed.load(ordering: .acquiring), request: request)
         do throws(CoordinationError) {
@@ -88,7 +92,8 @@ final class FailoverReader: Sendable {
         } catch { return nil }
     }
 
-    /// The first result that is not nil. The other task is cancelled, but not waited for: it may be making a connection.
+    /// Runs both closures, and returns the first result that is not nil. The other task is cancelled but not awaited,
+    /// because it may be making a connection.
     private static func first<Value: Sendable>(
         _ one: @escaping @Sendable () async -> Value, or other: @escaping @Sendable () async -> Value?
     ) async -> Value? {

@@ -3,6 +3,7 @@ internal import Cluster
 internal import Dataflow
 internal import Log
 
+/// Tells the checks that run while a change is decided which change they belong to.
 private enum CurrentChange {
     /// The change that the current task decides.
     @TaskLocal static var change: InputHolds.Change?

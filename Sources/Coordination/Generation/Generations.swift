@@ -86,6 +86,7 @@ internal import Synchronization
 
     var state: ControlState { control.state }
 
+    /// How one of a generation's concurrent tasks has ended.
     private enum Outcome: Sendable {
         case background
         /// Another generation follows, or this incarnation has ended.

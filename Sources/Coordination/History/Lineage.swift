@@ -2,7 +2,8 @@ internal import Actors
 internal import Dataflow
 internal import Log
 
-/// What the rows of some relations depend on.
+/// The input on which the rows of some relations depend: their topics, and possibly the clock. If ``part(of:)`` gives
+/// the same input for two log positions, the relations have the same rows at both.
 struct Lineage: Sendable {
     let topics: [ControlState.Topic]
     let readsClock: Bool

@@ -2,20 +2,23 @@ internal import Actors
 internal import Dataflow
 internal import Log
 
-/// Compares sources and sinks with their other sides, while both change (decision 71).
+/// Compares a source or a sink with its remote side: the other system's table that the source copies or the sink
+/// writes. Both sides keep changing meanwhile, so only differences that persist count. See decision 71.
 extension NodeRuntime {
-    /// A key differs if both its rows stay as they are for so many rounds. In each, the copy catches up.
+    /// A key counts as different if its rows on both sides stay unchanged for this many rounds. The copy catches up in
+    /// each round.
     private static let steadyRounds: Int = 5
     private static let roundsMax: Int = 20
     private static let differingRowsMax: Int = 100_000
-    /// A repair may cross a task's own write.
+    /// How often a repair is tried, because it may race with the task's own write.
     private static let repairsMax: Int = 3
     /// How long a copy may take to catch up, and how long it may fail or pause meanwhile.
     private static let (catchUpMax, stallMax): (Duration, Duration) = (.seconds(3_600), .seconds(3))
 
-    /// About how many bytes of our rows are in memory at once.
+    /// Roughly how many bytes of Dataprism's rows are in memory at once.
     private static let sliceBytes: Int = 64 << 20
-    /// Without `--verify-interval`: the time before the first comparison, and the shortest for all.
+    /// The defaults without `--verify-interval`: the time before the first comparison, and the shortest time for one
+    /// round over all relations.
     private static let (firstPause, roundTime): (Duration, Duration) = (.seconds(60), .seconds(3_600))
 
     func hasRemoteSide(_ relation: Relation) -> Bool {
@@ -27,7 +30,8 @@ extension NodeRuntime {
             && keeper(ofRowsOf: relation) != nil
     }
 
-    /// Whether its other side is a database. People take files and records away on purpose.
+    /// Whether a relation is compared without being named, as its connector's `verify` option says. That is meant for
+    /// databases, because people remove files and records on purpose.
     func isComparedByDefault(_ relation: Relation) -> Bool {
         let catalog: CatalogState = control.state.catalog
         guard relation.inactive == nil, hasRemoteSide(relation) else { return false }
@@ -62,17 +66,18 @@ extension NodeRuntime {
         }
     }
 
-    /// On the driver: compares one source or sink after the other.
+    /// A job on the driver that compares one source or sink after another with its remote side.
     @NodeActor struct Comparison: Job {
         let node: NodeRuntime
-        /// A driver that often changes must not always begin with the same one.
+        /// Counts the comparisons. It starts at random, so that drivers that change often do not always begin with the
+        /// same relation.
         var round: Int = .random(in: 0..<1 << 30)
 
         private var interval: Duration? { node.context.configuration.verifyInterval }
         var pause: Duration { interval ?? NodeRuntime.firstPause }
 
         @NodeActor mutating func step() async -> Wake {
-            // A table that is polled may be an outbox, whose rows go when we have them.
+            // A table that is polled may be an outbox, whose rows are deleted once Dataprism has read them.
             let all: [Relation] = node.control.state.catalog.ordered.filter {
                 node.isComparedByDefault($0) && (interval != nil || $0.schema?.options["cursor"] == nil)
             }
@@ -85,13 +90,15 @@ extension NodeRuntime {
             }
             let found: Verification = await node.compareWithRemote(relation, repairs: false)
             if !Task.isCancelled { node.verifications.keep(found, of: relation.id) }
-            // The other side is somebody's production.
+            // The pause is long, because the remote side may be a production system.
             return .after(
                 max(interval ?? NodeRuntime.roundTime / all.count, (.now - began) * (interval == nil ? 30 : 10)))
         }
     }
 
-    /// - Parameter replayed: the answer for a source that can never be compared.
+    /// Compares a source or a sink with its remote side, and repairs the differences if asked to.
+    ///
+    /// - Parameter replayed: the result to return for a source that can never be compared.
     func compareWithRemote(_ relation: Relation, repairs: Bool, orElse replayed: Verification? = nil) async
         -> Verification
     {
@@ -137,7 +144,7 @@ extension NodeRuntime {
         return found
     }
 
-    /// The second is nil for a sink.
+    /// Connects to a relation's remote side. Also returns the source's member for the table, or nil for a sink.
     private func remoteSide(of relation: Relation) async throws -> (any RemoteSide, SourceGroup.Member?) {
         if let lack: String = sinks.reasonToPause(relation.id) ?? lastPolicy?.lackOfUsage(by: relation) {
             throw ConnectorError(lack)
@@ -205,13 +212,13 @@ extension NodeRuntime {
         return first
     }
 
-    /// What the slices of our rows last had.
+    /// The number of rows in each slice of Dataprism's side when it was last read, and the epoch of the last read.
     @NodeActor private final class SeenRows {
         var counts: [Int: Int64] = [:]
         var epoch: Epoch?
     }
 
-    /// A sample of the rows says how many slices they need.
+    /// Returns Dataprism's rows in slices that fit into memory. A sample of the rows decides the number of slices.
     private func ownRows(
         of keeper: Relation, key: [Int], _ other: any RemoteSide, _ seen: SeenRows, _ reservation: MemoryBudget.Share
     ) async throws -> SlicedRows {

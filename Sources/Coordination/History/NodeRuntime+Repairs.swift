@@ -4,8 +4,8 @@ internal import Log
 internal import Reading
 
 extension NodeRuntime {
-    /// Appends the other side's rows of the keys that differ, and deletes the keys that it lacks. That may cross the
-    /// task's own append, so they must be compared again.
+    /// Repairs a source's table: appends the remote rows of the keys that differ, and deletes the keys that the remote
+    /// side lacks. That may race with the task's own append, so the caller must compare again.
     func repair(_ differences: [Delta], in member: SourceGroup.Member) async throws(LogError) {
         let (table, comparison): (TableSchema, RowComparison) = (
             member.schema.present, RowComparison(key: member.schema.primaryKey)
@@ -33,7 +33,7 @@ extension NodeRuntime {
             appends, idempotency: nil)
     }
 
-    /// Has a source read everything again.
+    /// Orders a source to read everything again.
     func reset(_ source: Relation) async throws(CoordinationError) {
         let version: Int64 = control.state.catalogVersion
         var orders: SinkOrders = control.state.catalog[source.id]?.orders ?? SinkOrders()

@@ -5,15 +5,15 @@ internal import Logging
 internal import Synchronization
 
 extension NodeRuntime {
-    /// The rows of relations at an earlier point. The epoch of the answer is `.min` for a time.
+    /// Reads the rows of relations at an earlier point. If the point is a time, the epoch of the answer is `.min`.
     ///
-    /// - Throws: as a read of the newest rows; `refused` if the point can no longer be read; `conflict` if it is still
-    ///   to come.
+    /// - Throws: the errors of a read of the newest rows; `refused` if the point can no longer be read; `conflict` if
+    ///   it is still to come.
     package func read(
         _ relations: [RelationID], for query: QueryPlan?, at point: ReadPoint, timeout: Duration
     ) async throws(CoordinationError) -> ViewRead {
         let named: [RelationID] = relations + (query?.inlined?.views ?? [])
-        // The versions of a release are compared as they are.
+        // Holds do not apply to the inactive versions of a release, which are compared as they are.
         guard named.allSatisfy({ !served.catalog.standsBy($0) }) else {
             return try await pastReads.read(relations, for: query, at: point, timeout: timeout)
         }
@@ -35,7 +35,15 @@ extension NodeRuntime {
     }
 }
 
-/// Reads earlier epochs: from the shards while they have them, and else from a snapshot and the log.
+/// Reads relations as they were at an earlier epoch or time, for queries of the past and for transactions that read at
+/// one pinned epoch.
+///
+/// A read uses the workers' shards if they still have the epoch. Otherwise it computes the rows again from a snapshot
+/// and the log, with ``Replays``. One such replay runs at a time, and its result is cached for a short while.
+///
+/// A pin keeps its epoch in the shards only for a limited number of later epochs and records. It also holds a snapshot
+/// and the records after it, so that the epoch can still be computed once the shards have dropped it. ``run()`` must be
+/// running to release pins and cached results.
 @NodeActor final class PastReads {
     private let context: NodeContext
     private let control: ControlLog
@@ -44,9 +52,9 @@ extension NodeRuntime {
     private let replays: Replays
     private let reads: Reads
     private var pins: [Pin] = []
-    /// What was computed lately, the last one used last.
+    /// The cached results of replays, with the most recently used one last.
     private var recent: [Replayed] = []
-    /// A replay takes as much memory as its views, so one runs at a time.
+    /// Lets one replay run at a time, because a replay takes as much memory as its views.
     private nonisolated let line: WaitingLine = WaitingLine()
     /// Notified when there is something to release later.
     private nonisolated let signal = AsyncSignal()
@@ -54,11 +62,11 @@ extension NodeRuntime {
     private struct Pin {
         let lease: PinnedEpoch.Lease
         let epoch: Epoch
-        /// How many records the epoch covers.
+        /// How many records the pinned epoch covers.
         let records: Int64
         let since: ContinuousClock.Instant = .now
         var keepsShards: Bool = true
-        /// The snapshot that the epoch can be computed from, and the records behind it.
+        /// The hold on a snapshot from which the epoch can be computed, and on the records after that snapshot.
         var held: Snapshots.Held?
     }
 
@@ -69,12 +77,12 @@ extension NodeRuntime {
         var used: ContinuousClock.Instant = .now
     }
 
-    /// Shards keep a pinned epoch for so many later epochs and records. More would slow down other queries, and take
-    /// the memory of views.
+    /// Shards keep a pinned epoch for at most this many later epochs and records. More would slow down other queries,
+    /// and take memory from views.
     private static let (pinnedEpochsMax, pinnedRecordsMax): (Int64, Int64) = (2_000, 1_000_000)
     /// How long a pin keeps records from being deleted.
     private static let holdLimit: Duration = .seconds(3_600)
-    /// How long computed rows wait for the next query, and how many such results at most.
+    /// How long the result of a replay is cached, and how many results are cached at most.
     private static let (replayedTime, replayedMax): (Duration, Int) = (.seconds(30), 8)
     /// How far another node's epochs or clock may be ahead of this one's.
     private static let aheadLimit: Duration = .seconds(2)
@@ -90,7 +98,7 @@ extension NodeRuntime {
         self.snapshots = snapshots
         self.reads = reads
         control.accepted.listen(self) { part, accepted in
-            // The change may be an erasure.
+            // The change may be an erasure, after which cached rows must not be shown.
             if case .change = accepted.record { part.recent = [] }
         }
         served.committed.listen(self) { part, _ in part.reviewPins() }
@@ -175,12 +183,13 @@ extension NodeRuntime {
         for table in relations where !views.contains(table) { try checkHasRecords(table, at: logPosition) }
         let lineage: Lineage = Lineage(of: views, state)
         let hasDeadLetters: Bool = relations.contains { $0.ownerOfDeadLetters != nil }
-        // If nothing that they read has changed since, the newest rows are those of then.
+        // If the relations' input has not changed since, their newest rows are the same as their rows at that point.
         let isSame: Bool =
             !hasDeadLetters && lineage.part(of: past.logPosition).hasInput(of: lineage.part(of: logPosition))
         let epoch: Epoch = isSame ? past.epoch : logPosition.epoch
         let owners: [RelationID] = relations.compactMap { $0.ownerOfDeadLetters.map { RelationID($0) } }
-        // Shards that began with a snapshot would also answer for the epochs that their replay has merged, and wrongly.
+        // Shards that began with a snapshot must not be asked for the epochs that their catch-up has merged, because
+        // they would answer wrongly.
         let isSeen: Bool =
             views.allSatisfy { past.hasSeen(epoch, of: $0) }
             && owners.allSatisfy { (past.activeSince[$0] ?? past.activeSince.values.min() ?? 0) <= epoch }
@@ -219,7 +228,8 @@ extension NodeRuntime {
         return replayed
     }
 
-    /// A table that is read from the log shows the records that are left. It must not look as if it had none.
+    /// Refuses to read a table at a point whose records were all deleted in some partition. A table that is read from
+    /// the log shows only the records that are left, and must not seem to have been empty.
     private func checkHasRecords(_ id: RelationID, at logPosition: LogPosition) throws(CoordinationError) {
         guard state.isCut(id),
             let topic: ControlState.Topic = state.catalog[id]?.schema.flatMap({ state.topics[$0.topic] }),
@@ -235,7 +245,7 @@ extension NodeRuntime {
         state.catalog[id].map { $0.hasShards } ?? false
     }
 
-    /// The log position of a point, which a committed epoch covers, and what `now()` is there.
+    /// Returns the log position of a point, and the value of `now()` there. A committed epoch covers the position.
     private func find(_ point: ReadPoint, for relations: [RelationID], timeout: Duration)
         async throws(CoordinationError) -> (LogPosition, Int64)
     {
@@ -272,11 +282,12 @@ extension NodeRuntime {
         }
     }
 
-    /// All rows of one view at a committed log position. It may leave out those that `fragment` does.
+    /// Returns the rows of one view at a committed log position. Rows that `fragment` filters out may be missing.
     func rows(of view: RelationID, at logPosition: LogPosition, through fragment: QueryFragment?, allowsReplay: Bool)
         async throws(CoordinationError) -> [Delta]
     {
-        // Shards keep a version that a release has dropped for a while. Later generations never had it.
+        // Shards still keep a version for a while after a release has dropped it. Later generations never had that
+        // version.
         if let serving: Serving = served.serving,
             serving.hasSeen(logPosition.epoch, of: view)
                 || state.catalog[view] == nil && logPosition.epoch <= serving.epoch
@@ -305,12 +316,13 @@ extension NodeRuntime {
         return try await result.group().rows(.views, of: view, asOf: result.epoch)
     }
 
-    /// Whether a replay may lack rows that a table had. One without a key gets a new version instead.
+    /// Whether rows of a table were erased after this position, so that a replay may lack them. This concerns only
+    /// tables with a key, because an erasure gives other tables a new version.
     private func wasErased(_ table: TableSchema, after logPosition: LogPosition) -> Bool {
         guard !table.primaryKey.isEmpty, let topic: String = state.topics[table.topic]?.frontierName else {
             return false
         }
-        // The deletions are erased too, but only at the end.
+        // An erasure also erases the deletions of its rows, but only as its last step.
         if state.catalog.releases.erasures.contains(where: {
             $0.work?.records.overlaps(table.void) == true && $0.work?.topic == table.topic
         }) {
@@ -381,7 +393,7 @@ extension NodeRuntime {
                     starts.nodes, from: .snapshot(snapshot), until: logPosition, own: views, for: use)
             } catch {
                 if error.code == .tooLarge || Task.isCancelled { throw error }
-                // A snapshot that was given up just now is no fault.
+                // A snapshot that has just been deleted is not worth reporting as the failure.
                 if error.code != .superseded { failure = failure ?? error }
             }
         }

@@ -1,23 +1,25 @@
 package import Dataflow
 internal import Synchronization
 
-/// Collects what one run of a query asks of the shards.
+/// Records which rows one run of a query asks the shards for (its probes).
 ///
-/// The answer is a function of what these reads give. So it stays the same while no row that they ask for comes or goes.
+/// The query's answer depends only on these reads. So a live query need not run again until a row that matches a probe
+/// is added or removed. Set ``current`` around the run, and then call ``probes(of:)``.
 package final class ProbeLog: Sendable {
-    /// The log of the query that the task runs. nil unless somebody wants its probes.
+    /// The log of the query that the current task runs, or nil if its probes are not wanted.
     @TaskLocal package static var current: ProbeLog?
 
     private let noted: Mutex<[RelationID: [ShardProbe]]> = Mutex([:])
 
     package init() {}
 
-    /// The probes of the run. A relation that it has not read from shards, such as a table without a key, counts as a whole.
+    /// Returns the probes of the run. A relation that was not read from shards, such as a table without a key, gets one
+    /// probe for all its rows.
     package func probes(of relations: [RelationID]) -> [ShardProbe] {
         let all: [RelationID: [ShardProbe]] = noted.withLock { $0 }
         return all.values.joined() + relations.filter { all[$0] == nil }.map { ShardProbe($0) }
     }
 
-    /// A read whose conditions are never true has no probes.
+    /// Records one read. `probes` is empty for a read whose conditions are never true.
     func add(_ probes: [ShardProbe], of relation: RelationID) { noted.withLock { $0[relation, default: []] += probes } }
 }

@@ -3,7 +3,7 @@ package import Dataflow
 package import Log
 internal import Synchronization
 
-/// A committed epoch, and how some relations have changed up to it.
+/// What a live query gets for each step: a committed epoch, and how its relations have changed up to that epoch.
 package struct EpochChanges: Sendable {
     package enum RelationChange: Sendable {
         case rows([Delta])
@@ -13,22 +13,22 @@ package struct EpochChanges: Sendable {
         case failed(CoordinationError)
     }
 
-    /// The shards keep the epoch while somebody has this. No read at it replays anything.
+    /// Keeps the epoch in the shards while this value exists. A read at this pin never replays.
     package let pin: PinnedEpoch
     /// The relations that queries could name at the epoch.
     package let catalog: CatalogState
-    /// It lacks the relations whose input is the same.
+    /// The changes by relation. Relations whose input has not changed are left out.
     package var changes: [RelationID: RelationChange] = [:]
     /// The relations that depend on a table which gets no more records.
     package var stopped: Set<RelationID> = []
 }
 
-/// What live queries need of a node.
+/// The services that live queries need from a node. Most are forwarded to ``Subscriptions``.
 extension NodeRuntime {
     /// Notified at each commit, and at each record of the control log.
     package nonisolated var commitSignal: AsyncSignal { subscriptions.signal }
 
-    /// nil for a client that may do everything.
+    /// Returns the signer of a client's resume tokens, or nil for a client that may do everything.
     package func tokenSigner(for rights: Rights?) async throws(CoordinationError) -> TokenSigner? {
         try await subscriptions.key.signer(for: rights)
     }
@@ -45,7 +45,8 @@ extension NodeRuntime {
         await served.gate.wait(for: Frontier(epoch: epoch), atMost: timeout)
     }
 
-    /// The changes after `former`, up to `end` or else to the newest epoch. ``lastPolicy`` then holds for all of them.
+    /// Returns the changes after `former`, up to `end` or else to the newest epoch. ``lastPolicy`` is then recent
+    /// enough to decide who may see them.
     ///
     /// - Throws: if the node has no rows to serve, or cannot reach the shards.
     package func changes(of relations: [RelationID], after former: PinnedEpoch?, upTo end: EpochChanges?)
@@ -86,7 +87,7 @@ extension NodeRuntime {
         try await subscriptions.viewsLackingRows(among: views, at: pin)
     }
 
-    /// nil unless the shards still have these changes.
+    /// Returns a relation's changes between two epochs, or nil if the shards no longer have them.
     package func keptChanges(of relation: RelationID, after epoch: Epoch, upTo end: Epoch)
         async throws(CoordinationError) -> [Delta]?
     {
@@ -98,7 +99,7 @@ extension NodeRuntime {
         try await subscriptions.keptEpoch(epoch, of: relations)
     }
 
-    /// The rows of a query's relation at a log position. It may leave out those that the query does not show.
+    /// Returns the rows of a query's relation at a log position. Rows that the query does not show may be missing.
     ///
     /// - Parameter successor: a version that may have replaced the relation.
     package func rows(
@@ -110,7 +111,13 @@ extension NodeRuntime {
     }
 }
 
-/// Pins the epochs at which live queries run, and fetches the changes between them.
+/// Supplies live queries with the changes of relations from one committed epoch to the next.
+///
+/// A subscriber first calls ``prepareToFollow(_:after:timeout:)``. Each time `signal` is notified, it calls
+/// ``changes(of:after:upTo:)`` with the pin from its last call. It gets the net changes since then, and a new pin.
+///
+/// This type keeps no queue of changes. The workers' shards keep them for as long as an epoch is pinned. If they are
+/// gone, the result says `unknown`, and the subscriber must read the rows again.
 @NodeActor final class Subscriptions {
     private let context: NodeContext
     private let control: ControlLog
@@ -206,6 +213,8 @@ extension NodeRuntime {
         return lacking
     }
 
+    /// Returns a view's changes between two epochs, or nil if the shards no longer have them.
+    ///
     /// - Throws: `superseded` if the shards cannot be reached.
     fileprivate func keptChanges(of view: RelationID, after epoch: Epoch, upTo end: Epoch)
         async throws(CoordinationError) -> [Delta]?
@@ -215,7 +224,7 @@ extension NodeRuntime {
             return try await serving.group.changes(ofView: view, after: epoch, upTo: end)
         } catch {
             guard error.code == .superseded else { throw error }
-            // A node that is gone gives the same error. Then this fails too.
+            // A forgotten epoch and a lost node give the same error. This empty read fails only for a lost node.
             _ = try await serving.group.changes(ofView: view, after: end, upTo: end)
             return nil
         }
@@ -264,9 +273,9 @@ extension NodeRuntime {
         return serving
     }
 
-    /// The relation with this id, if the epoch has its rows.
+    /// Returns the relation with this id, provided that the epoch has its rows.
     ///
-    /// - Throws: `notReady` for what may pass by itself.
+    /// - Throws: `notReady` if the obstacle may pass by itself.
     private func current(_ id: RelationID, _ serving: Serving) throws(CoordinationError) -> Relation {
         guard let relation: Relation = served.catalog[id] else {
             throw CoordinationError(.notReady, "\"\(id.label)\" is being replaced or dropped")
@@ -295,7 +304,8 @@ extension NodeRuntime {
 
     // MARK: Pins
 
-    /// It also keeps the epochs at which expectations hold views, for the comparison at the end of a hold.
+    /// Pins the served epoch. The pin also keeps the epochs at which expectations hold views, for the comparison when a
+    /// hold ends.
     private func pin(_ serving: Serving) -> PinnedEpoch {
         releasePins()
         let pin = PinnedEpoch(

@@ -2,7 +2,8 @@ internal import Actors
 internal import Dataflow
 internal import Log
 
-/// Finds the prefix of the log that belongs to an epoch or a time.
+/// Finds the position in the log that belongs to a past epoch or time, by searching the epochs' topic and the records'
+/// append times. Reads of the past use it to learn up to where they must replay.
 struct Timeline: Sendable {
     let context: NodeContext
     let state: ControlState
@@ -42,8 +43,8 @@ struct Timeline: Sendable {
         )
     }
 
-    /// A frontier of that control version and time, in today's topics. A topic that has got its first table since may be
-    /// another one of the same name, so only records count that it had then.
+    /// Translates a frontier of an earlier control version and time to today's topics. A topic that has got its first
+    /// table since may be a new topic with an old name, so only the records that it had at that time count.
     private func valid(_ frontier: Frontier, of version: Int64, at time: Int64) async throws(CoordinationError)
         -> Frontier
     {
@@ -60,13 +61,13 @@ struct Timeline: Sendable {
         return valid
     }
 
-    /// The records of these topics that were appended up to a time.
+    /// Returns the position that covers the records of the lineage's topics which were appended up to `time`.
     ///
-    /// - Throws: `refused` if that is no longer known.
+    /// - Throws: `refused` if that position is no longer known.
     func logPosition(at time: Int64, of lineage: Lineage) async throws(CoordinationError) -> LogPosition {
         var frontier: Frontier = Frontier()
         for topic in lineage.topics {
-            // Only epochs say how far a file or a topic of others was read.
+            // Only the epochs' records say how far a file or an external topic had been read.
             let epoch: Frontier? = topic.plan.origin.outside == nil ? nil : try await epoch(at: time, for: topic)
             for partition in topic.partitions {
                 if let epoch {
@@ -80,7 +81,7 @@ struct Timeline: Sendable {
                     }
                 }
             }
-            // The log answers with its first offset for all times of deleted records.
+            // For any time among deleted records, the log returns its first offset, which would be wrong here.
             for table in topic.tables where !topic.trimmed.isEmpty {
                 guard let relation: Relation = state.catalog[table.schema.id],
                     let since: Int64 = relation.lostRows?.time, time < since

@@ -2,10 +2,10 @@ internal import Cluster
 internal import Dataflow
 internal import Log
 
-/// Signs the tokens of one user's subscriptions.
+/// Signs the resume tokens of one user's subscriptions.
 ///
-/// To resume, a node takes back the rows that the client had at its token, and so shows them. The signature proves that
-/// a node gave this token to this user, who therefore could read these rows then.
+/// When a subscription resumes, the node retracts the rows that the client had at its token, and thereby shows them.
+/// The signature proves that a node gave this token to this user, who therefore could read these rows then.
 package struct TokenSigner: Sendable {
     /// Names the user and the role of its session. A later user with the same name has another text.
     package let holder: String
@@ -35,13 +35,15 @@ package struct TokenSigner: Sendable {
     }
 }
 
-/// The secret with which all nodes sign tokens. It is the first record of its topic, so it needs no agreement.
+/// Provides the secret with which all nodes sign resume tokens. A node that finds no key appends a random one to the
+/// key's topic. The first record wins, so the nodes need no other agreement.
 @NodeActor final class TokenKey {
     private let context: NodeContext
     private let control: ControlLog
     private var key: [UInt8]?
 
-    /// Each node that finds no key appends one.
+    /// How many records are read to find the first. There can be several, because each node that finds no key appends
+    /// one.
     private static let recordsMax: Int = 4_096
 
     nonisolated init(_ context: NodeContext, control: ControlLog) {
@@ -49,7 +51,7 @@ package struct TokenSigner: Sendable {
         self.control = control
     }
 
-    /// nil for a client that may do everything, whose tokens need no signature.
+    /// Returns the signer for a client, or nil for a client that may do everything, whose tokens need no signature.
     func signer(for rights: Rights?) async throws(CoordinationError) -> TokenSigner? {
         guard let rights, !rights.mayDoAll else { return nil }
         if key == nil {

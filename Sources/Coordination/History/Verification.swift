@@ -1,7 +1,8 @@
 internal import Dataflow
 package import Log
 
-/// What came of comparing the rows that a view serves with rows that were computed anew.
+/// The result of comparing the rows that a view serves with rows that were computed anew. It also serves for comparing
+/// a source or a sink with its remote side.
 package struct Verification: Sendable, Hashable, Codable {
     package enum Result: String, Sendable, Codable {
         case running, equal, differs
@@ -9,11 +10,11 @@ package struct Verification: Sendable, Hashable, Codable {
         case unchecked
     }
 
-    /// A key with other rows.
+    /// A key whose rows differ between the two sides.
     package struct Difference: Sendable, Hashable, Codable {
-        /// Such as `id = 7`. All columns, if the view has no key.
+        /// The key as text, such as `id = 7`. It has all columns if the view has no key.
         package var key: String
-        /// nil if there is no such row.
+        /// The served row as text, or nil if there is no such row.
         package var served: String?
         package var computed: String?
     }
@@ -31,9 +32,9 @@ package struct Verification: Sendable, Hashable, Codable {
     /// The snapshot that the rows were computed from, because records were deleted. nil for the log alone.
     package var snapshot: Epoch?
     package var note: String?
-    /// Of the records that are being read. nil unless it runs.
+    /// How far the replay has read the records. This is nil unless the verification is running.
     package var progress: Progress?
-    /// When it last changed, in microseconds since 1970.
+    /// When this result last changed, in microseconds since 1970.
     package var time: Int64 = WallClock.microseconds
 
     static let differencesMax: Int = 100
@@ -42,7 +43,8 @@ package struct Verification: Sendable, Hashable, Codable {
 
     init(view: String) { self.view = view }
 
-    /// Takes the rows that are only served, with weights above 0, and those that were only computed.
+    /// Adds differing rows. A positive weight marks a row that is only served, and a negative weight one that was only
+    /// computed.
     mutating func add(_ different: [Delta], columns names: [ColumnSchema], key: [Int]) {
         let shown: Range<Int> = names.indices
         let key: [Int] = key.isEmpty ? Array(shown) : key
@@ -58,7 +60,8 @@ package struct Verification: Sendable, Hashable, Codable {
                     }
                     return String(pairs.joined(separator: ", ").prefix(Self.textMax))
                 }
-                // Both rows of a key belong together, however far apart they come.
+                // The search goes on after `differences` is full, because the other row of a listed key may come much
+                // later.
                 guard differingRows < 1 << 20 else { continue }
                 let name: String = text(key)
                 if places[name] == nil, differences.count < Self.differencesMax {

@@ -26,16 +26,21 @@ extension NodeRuntime {
         return found
     }
 
-    /// What `VERIFY` takes if it names nothing.
+    /// The relations that `VERIFY` checks if it names none.
     package func verifiable() -> [Relation] {
         control.state.catalog.ordered.filter { $0.hasShards || isComparedByDefault($0) }
     }
 
-    /// What this node has last found out about each view, or is finding out.
+    /// The last or the running verification of each relation on this node.
     package func lastVerifications() -> [RelationID: Verification] { verifications.lines }
 }
 
-/// Checks the law on a running cluster: on request, and in the background.
+/// Checks on a running cluster that a view's rows equal the rows that a fresh computation from the log gives. A
+/// difference means a fault in Dataprism or an impure plug-in function.
+///
+/// `VERIFY` calls ``verify(_:)``, and with `--verify-interval` a ``Round`` checks all views in the background. Both
+/// sides are taken at the same epoch, so the pipeline need not pause. One replay runs at a time, and a view that is too
+/// large for memory is compared in ranges of vnodes. Results are kept only in this node's memory.
 @NodeActor final class Verifications {
     private let context: NodeContext
     private let control: ControlLog
@@ -43,12 +48,12 @@ extension NodeRuntime {
     private let replays: Replays
     private var finished: [RelationID: Verification] = [:]
     private var running: [RelationID: Verification] = [:]
-    /// Of sources and sinks with their other sides.
+    /// The results of comparing sources and sinks with their remote sides.
     private var compared: [RelationID: Verification] = [:]
-    /// A replay takes memory and CPUs, so one runs at a time.
+    /// Lets one replay run at a time, because a replay takes memory and CPUs.
     private nonisolated let line: WaitingLine = WaitingLine()
 
-    /// How many vnodes one turn in the background compares.
+    /// How many vnodes one step of the background job compares.
     private static var vnodesPerRound: Int { VNode.count / 16 }
     /// How often a comparison begins again because the cluster or its snapshots have changed.
     private static let triesMax: Int = 4
@@ -60,7 +65,7 @@ extension NodeRuntime {
         self.replays = replays
         control.accepted.listen(self) { part, accepted in
             guard case .change(let change) = accepted.record else { return }
-            // The rows may be a person's.
+            // The stored differences may contain the personal data that was erased.
             for case .dismiss(_, let amendment) in change.operations where amendment.kind == .erase {
                 for id in part.finished.keys { part.finished[id]?.differences = [] }
                 for id in part.compared.keys { part.compared[id]?.differences = [] }
@@ -78,7 +83,7 @@ extension NodeRuntime {
         }
     }
 
-    /// Takes what a comparison with the other side has found.
+    /// Stores the result of a comparison with a remote side.
     func keep(_ found: Verification, of id: RelationID) {
         if found.result != .unchecked || compared[id]?.result != .differs { compared[id] = found }
         guard found.result == .differs else { return }
@@ -87,7 +92,7 @@ extension NodeRuntime {
             metadata: ["name": "\(found.view)", "rows": "\(found.differingRows)"])
     }
 
-    /// The rows that a relation serves now, with only the columns that users see. Its key's hash chooses among them.
+    /// Returns the rows that a relation serves now in a range of vnodes, with only the columns that users see.
     func servedRows(of relation: Relation, in part: VNodeRows) async throws(CoordinationError) -> (
         rows: [Delta], epoch: Epoch
     ) {
@@ -112,7 +117,7 @@ extension NodeRuntime {
         return finish(id, found)
     }
 
-    /// Goes through all views, a few vnodes in each step.
+    /// A job that verifies all views in turn, a few vnodes in each step.
     @NodeActor struct Round: Job {
         let owner: Verifications
         let interval: Duration
@@ -187,7 +192,8 @@ extension NodeRuntime {
         }
     }
 
-    /// nil if the view must be computed whole. So it is if it begins with a snapshot, which has all vnodes.
+    /// Returns the slice of a view that computes these vnodes, or nil if the view must be computed whole. That is so if
+    /// the replay begins with a snapshot, which has all vnodes.
     private func cut(of id: RelationID, _ vnodes: Range<Int>) -> VNodeSlice? {
         guard vnodes.count < VNode.count, let node: OperatorID = state.catalog[id]?.node, !state.readsCutTable(id)
         else { return nil }
@@ -216,7 +222,7 @@ extension NodeRuntime {
             defer { served.release(serving.epoch) }
             own = try await Self.rows(of: id, types, cut?.rows, in: serving.group, asOf: serving.epoch)
         }
-        // The comparison needs as much again.
+        // Twice the size is reserved, because the comparison needs as much memory again.
         guard reservation.set(2 * own.reduce(0) { $0 + $1.byteCount }) else {
             throw CoordinationError(.tooLarge, reservation.refusal("comparing the rows of \(relation.name)"))
         }
@@ -253,7 +259,8 @@ extension NodeRuntime {
         return found
     }
 
-    /// From the log alone. If that lacks records, from the oldest snapshot, because the least is then taken on trust.
+    /// Computes a view from the log alone. If records were deleted, the replay begins with the oldest usable snapshot,
+    /// so that as little as possible is taken on trust.
     private func replay(
         _ id: RelationID, only cut: VNodeSlice?, until logPosition: LogPosition, noting found: inout Verification
     )

@@ -1,7 +1,8 @@
 internal import Actors
 internal import Synchronization
 
-/// Lets one task work at a time, in the order in which they came.
+/// An asynchronous mutex that is granted in order of arrival. ``serve(_:)`` runs the work of one task at a time, and a
+/// task that is cancelled while it waits leaves the line.
 final class WaitingLine: Sendable {
     private let line: Mutex<[AsyncSignal]> = Mutex([])
 

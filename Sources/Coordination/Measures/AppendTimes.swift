@@ -1,14 +1,15 @@
 internal import Actors
 internal import Log
 
-/// When the records of the last epochs were appended, and how long they took until they were committed. All times are in
-/// microseconds since 1970.
+/// Remembers when the records of the last epochs were appended, and how long they took to be committed. The ages and
+/// latencies in ``Measures`` come from here, mostly without a read of the log. All times are microseconds since 1970.
 struct AppendTimes {
-    /// For each partition, where epochs began. Those whose records came at nearly the same time share an entry.
+    /// For each partition, the offsets at which epochs began, with their append times. Epochs whose records came at
+    /// nearly the same time share an entry.
     private var starts: [TopicPartition: [(offsets: ClosedRange<Int64>, time: Int64)]] = [:]
-    /// For each topic, the oldest record of the running epoch.
+    /// For each topic, the append time of the running epoch's oldest record.
     private var running: [String: Int64] = [:]
-    /// By topic.
+    /// The latencies by topic.
     private var latencies: [String: Latency] = [:]
     /// The payload bytes that were read of each topic.
     private(set) var bytesRead: [String: Int64] = [:]
@@ -43,7 +44,7 @@ struct AppendTimes {
         starts.append((first.offset...first.offset, first.appendTime))
     }
 
-    /// An epoch is committed. Only `topics` get a latency.
+    /// Records the latency of a committed epoch for each of `topics`.
     mutating func committed(_ topics: [ControlState.Topic], from: Frontier, to: Frontier) {
         let now: Int64 = WallClock.microseconds
         for topic in topics {
@@ -65,14 +66,15 @@ struct AppendTimes {
         running.removeAll(keepingCapacity: true)
     }
 
-    /// nil unless one of the last epochs began there.
+    /// Returns the append time of a record, or nil unless one of the last epochs began at it.
     func time(of offset: Int64, in partition: TopicPartition) -> Int64? {
         starts[partition]?.last { $0.offsets.lowerBound <= offset }.flatMap {
             $0.offsets.contains(offset) ? $0.time : nil
         }
     }
 
-    /// Of the newest records, and the longest of the last seconds. `period` tells which of two topics had records later.
+    /// Returns the latency of a topic's newest records, and the longest latency of the last seconds. `period` tells
+    /// which of two topics had records later.
     func latency(of topic: String, now: Int64) -> (last: Int64, longest: Int64, period: Int64)? {
         latencies[topic].map { latency in
             let age: Int64 = now / Self.period - latency.period

@@ -2,10 +2,10 @@ package import Dataflow
 internal import Logging
 
 extension Measures {
-    /// The work for one version of a recorded function, since the driver has taken it up.
+    /// The calls that the driver has made for one version of a recorded function, and the rows that wait for answers.
     package struct Calls: Sendable, Hashable, Codable {
         package struct Wait: Sendable, Hashable, Codable {
-            /// Of distinct arguments. If they are very many, of rows.
+            /// How many distinct arguments wait. If they are very many, this counts rows.
             package var count: Int
             /// Since when the oldest has waited, and since when none has waited for long. Microseconds since 1970.
             package var since: Int64
@@ -28,9 +28,9 @@ extension Measures {
         package var lastError: String?
         /// Whether the last error holds up all calls.
         package var isDown: Bool = false
-        /// It will store no answer to an argument that was gone by this time.
+        /// The caller will store no answer for an argument that was gone by this time.
         package var clearedUpTo: Int64 = 0
-        /// For the views and sinks that have rows which wait.
+        /// The waits of the views and sinks that have waiting rows.
         package var waits: [RelationID: Wait] = [:]
 
         package init(of function: RelationID) { self.function = function }
@@ -49,9 +49,9 @@ extension Measures {
 }
 
 extension NodeRuntime {
-    /// nil ends the reports of this caller.
+    /// Stores a caller's report about a recorded function. Passing nil removes the report.
     package func report(_ calls: Measures.Calls?, by caller: ObjectIdentifier) {
-        // The reason may have an argument, which no erasure could take out of the output.
+        // The error is not logged, because it may contain an argument, which no erasure could remove from the output.
         if let calls, calls.isDown, reports.calls[caller]?.isDown != true {
             context.logger.warning(
                 "a recorded function gets no answers, and its rows wait; dataprism.calls says why",
@@ -60,6 +60,6 @@ extension NodeRuntime {
         reports.calls[caller] = calls
     }
 
-    /// A copy that only tests a backup must not reach other systems.
+    /// Whether this log is a test restore, which must not reach other systems.
     package var isDrill: Bool { sinks.holds.isDrill }
 }

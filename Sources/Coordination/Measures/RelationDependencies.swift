@@ -1,6 +1,7 @@
 package import Dataflow
 
-/// Which operators and tables each relation needs.
+/// An index of which operators and tables each relation needs, for one version of the catalog. ``Gauges`` uses it to
+/// attribute the time and memory of operators to relations.
 package struct RelationDependencies: Sendable {
     package private(set) var nodes: [OperatorID: GraphNode] = [:]
     package private(set) var consumers: [OperatorID: [OperatorID]] = [:]
@@ -8,9 +9,9 @@ package struct RelationDependencies: Sendable {
     package private(set) var own: [RelationID: [OperatorID]] = [:]
     /// How many relations have each operator.
     private var sharers: [OperatorID: Int] = [:]
-    /// The last operators of the tables and views that it reads.
+    /// For each relation, the last operators of the tables and views that it reads.
     package private(set) var inputs: [RelationID: [OperatorID]] = [:]
-    /// The tables that it reads, directly or not. A table reads itself.
+    /// For each relation, the tables that it reads, directly or not. A table reads itself.
     package private(set) var tables: [RelationID: Set<RelationID>] = [:]
 
     package init(_ catalog: CatalogState = CatalogState()) {
@@ -43,7 +44,8 @@ package struct RelationDependencies: Sendable {
         (own[relation] ?? []).reduce(0) { $0 + (bytes($1) ?? 0) / sharers[$1, default: 1] }
     }
 
-    /// The operators that get a node's rows, directly or not, with that node. Within a `stage`, rows stay on their worker.
+    /// Returns `first` and all operators downstream of it. With `withinStage`, the search stops at exchanges, so the
+    /// rows stay on one worker.
     package func behind(_ first: some Sequence<OperatorID>, withinStage: Bool) -> Set<OperatorID> {
         var (open, found): ([OperatorID], Set<OperatorID>) = (Array(first), [])
         while let id: OperatorID = open.popLast() {

@@ -7,7 +7,7 @@ internal import Reading
 extension Measures {
     /// The file, the Kafka partition or the sender that holds a table's watermark back.
     package struct Straggler: Sendable, Hashable, Codable {
-        /// Words such as `the file "a.log"`.
+        /// A description such as `the file "a.log"`.
         package var name: String
         /// Its highest event time. nil if it has had no record.
         package var time: Int64?

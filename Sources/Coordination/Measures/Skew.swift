@@ -3,7 +3,7 @@ package import Dataflow
 /// Why one worker has much more to do than the others, or would have if there were others.
 package struct Skew: Sendable, Hashable, Codable {
     package enum Reason: Sendable, Hashable, Codable {
-        /// Most rows of this exchange have one key.
+        /// A large share of this exchange's rows has one key.
         case key(OperatorID)
         /// The worker reads this share of a table's records.
         case partitions(RelationID, count: Int, share: Double)
@@ -12,14 +12,14 @@ package struct Skew: Sendable, Hashable, Codable {
 
     package var worker: Int
     package var reason: Reason
-    /// How much of the worker's time goes to that.
+    /// The share of the worker's time that this reason accounts for.
     package var share: Double
 }
 
 extension Skew {
-    /// nil if the work is spread evenly.
+    /// Finds the main cause of uneven work, or returns nil if the work is spread evenly.
     ///
-    /// - Parameter records: for each table, how much each partition has to be read.
+    /// - Parameter records: for each table, how many records each partition has to be read.
     init?(_ measures: Measures, _ dependencies: RelationDependencies, owners: [Int32], records: [RelationID: [Double]])
     {
         let busy: [Double] = measures.workers.map(\.busy)
@@ -76,7 +76,8 @@ extension Measures.Capacity {
         let room: Double = measures.nodes.reduce(0) { $0 + Double($1.room?.views ?? 0) }
         demand = work * arrival
         memoryShare = room > 0 ? measures.nodes.reduce(0) { $0 + Double($1.memory) } / room : 0
-        // It is measured again before it asks for more, and no cluster has more workers than vnodes.
+        // The advice is at most four times the present nodes, after which the load is measured again. A cluster also
+        // never has more workers than vnodes.
         let most: Double = max(count, min(4 * count, (Double(VNode.count) * count / workers).rounded(.down)))
         var forWork: Double = (work * pressure / workers * count / Self.target).rounded(.up)
         let forMemory: Double = (memoryShare * count / Self.target).rounded(.up)

@@ -1,8 +1,9 @@
 internal import Actors
 internal import Dataflow
 
-/// Learns what is usual for a table, and notices when it falls silent, or when its refusals or NULLs jump. Times are in
-/// microseconds of a monotonic clock.
+/// Detects anomalies in one table's input. It learns what is usual, and notices when the table falls silent, or when
+/// its share of refused records or of NULLs jumps. ``Gauges`` passes it each sample. Times are microseconds of a
+/// monotonic clock.
 struct TableWatch {
     private var arrivals: Arrivals = Arrivals()
     private var refusals: Share = Share()
@@ -10,7 +11,7 @@ struct TableWatch {
 
     /// When records were last noticed.
     var lastRecord: Int64? { arrivals.last }
-    /// nil until records have come regularly.
+    /// After this long without a record, the table counts as silent. This is nil until records have come regularly.
     var patience: Int64? { arrivals.patience }
 
     /// - Parameter end: the sum of its partitions' ends.
@@ -23,7 +24,7 @@ struct TableWatch {
         for (place, count) in sampled.columns.enumerated() { nulls[place].note(hits: count, of: sampled.rows, at: now) }
     }
 
-    /// The workers are new, so their counters say nothing about the time since the last sample.
+    /// Forgets the last counters, because the counters of new workers say nothing about the time since the last sample.
     mutating func forgetCounters() {
         refusals.counters = nil
         for place in nulls.indices { nulls[place].counters = nil }
@@ -59,9 +60,10 @@ struct TableWatch {
     }
 }
 
+/// Learns how regularly a table's records arrive, to tell when the table has fallen silent.
 private struct Arrivals {
     private var end: Int64?
-    /// In how many samples records came, and when they did first.
+    /// In how many samples records have arrived, and the time of the first of those samples.
     private var (count, first): (Int, Int64) = (0, 0)
     private(set) var last: Int64?
     /// The longest pause of the last hours.
@@ -88,14 +90,15 @@ private struct Arrivals {
 
     func isSilent(at now: Int64) -> Bool { now - (last ?? now) > patience ?? .max && !hasEnded(at: now) }
 
-    /// What has been silent for ten times as long as it had records was a single load.
+    /// Whether the input seems to have been a single load: it has been silent for ten times as long as it had records.
     private func hasEnded(at now: Int64) -> Bool {
         guard let last, patience != nil else { return false }
         return now - last > 10 * (last - first)
     }
 }
 
-/// A share of records, such as the refused ones. It is judged whenever enough new ones have come.
+/// Watches a share of records, such as the refused ones, for a sudden jump. The share is compared with its usual value
+/// whenever enough new records have arrived.
 private struct Share {
     var counters: (hits: Int64, all: Int64)? = (0, 0)
     private var open: (hits: Double, all: Double) = (0, 0)
@@ -103,7 +106,8 @@ private struct Share {
     private(set) var jump: (since: Int64, seen: Int64, share: Double)?
 
     private static let (judgedMin, learnedMin, hitsMin): (Double, Double, Double) = (50, 100, 10)
-    /// A jump is shown for so long at least, for so long if no more records come, and is usual after so long.
+    /// A jump is shown for `shownMin` at least, and for `quietMax` if no more records arrive. After `lengthMax`, the
+    /// new share counts as usual.
     private static let (shownMin, quietMax, lengthMax): (Int64, Int64, Int64) = (10_000_000, 900_000_000, 3_600_000_000)
 
     var usual: Double { learned.all > 0 ? learned.hits / learned.all : 0 }

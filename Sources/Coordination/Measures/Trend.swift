@@ -5,10 +5,11 @@ struct Trend {
 
     static let window: Int64 = 10_000_000
 
-    /// With a time, the counters were 0 then.
+    /// - Parameter time: a time at which the counters were 0, if one is known.
     init(zeroAt time: Int64? = nil) { if let time { note(.zero, at: time) } }
 
-    /// A counter that has gone back has begun anew. That step adds nothing, like all that do not count.
+    /// Adds a sample. A counter that has decreased has been reset, and adds nothing in this step. With `counts` false,
+    /// no counter adds anything.
     mutating func note(_ counters: SIMD4<Double>, at now: Int64, counts: Bool = true) {
         let step: SIMD4<Double> = counts ? pointwiseMax(counters - (last ?? counters), .zero) : .zero
         last = counters
@@ -16,7 +17,7 @@ struct Trend {
         while points.count > 2, points[1].time <= now - Self.window { points.removeFirst() }
     }
 
-    /// Per second. nil before the second sample.
+    /// The rates per second, or nil before the second sample.
     var rates: SIMD4<Double>? {
         guard let first = points.first, let newest = points.last, newest.time > first.time else { return nil }
         return (newest.totals - first.totals) * (1e6 / Double(newest.time - first.time))

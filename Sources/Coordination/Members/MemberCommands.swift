@@ -64,6 +64,7 @@ extension MemberPort {
 
 // MARK: Dataflows
 
+/// Opens a new dataflow on each worker, beside the main dataflow.
 struct OpenDataflow: MemberCommand {
     let dataflow: DataflowID
 
@@ -80,6 +81,7 @@ extension MemberPort {
     }
 }
 
+/// Ends a dataflow, and drops its shards and readers.
 struct CloseDataflow: MemberCommand {
     let dataflow: DataflowID
 
@@ -188,6 +190,7 @@ extension MemberPort {
     }
 }
 
+/// Closes a virtual topic that no table reads any more.
 struct CloseTopic: MemberCommand {
     let topic: String
 
@@ -209,6 +212,7 @@ extension MemberPort {
 
 // MARK: Operators
 
+/// Adds operators (graph nodes) and their sources to a dataflow.
 struct InstallNodes: MemberCommand {
     let setup: DataflowSetup
     let dataflow: DataflowID
@@ -288,6 +292,7 @@ extension MemberPort {
     }
 }
 
+/// Removes relations and their operators (graph nodes) from the workers.
 struct RemoveNodes: MemberCommand {
     /// The relations to remove.
     let names: Set<RelationID>

@@ -4,12 +4,12 @@ internal import Dataflow
 internal import Log
 internal import Logging
 
-/// Lets a generation go on with the state of the one before, while nodes come or go.
+/// Lets a generation continue with the in-memory state of the generation before, when nodes join or leave as planned.
 extension Generations {
-    /// What this node has of a generation that has paused.
+    /// The state that this node keeps from a generation that has paused for a handover.
     struct PausedState {
         let handover: Handover
-        /// The shards live on these.
+        /// The worker threads, on which the shards live.
         let threads: WorkerPool.Threads
     }
 
@@ -19,13 +19,13 @@ extension Generations {
             _ = try await control.decide(.cluster(.moved(record)))
         } catch {
             guard handover == nil else { throw CoordinationError(.superseded, error.message) }
-            // The driver tells it again.
+            // The driver reports the move's progress again.
             context.logger.debug("the progress of a move was not recorded", metadata: ["error": "\(error)"])
             try await context.pause(.milliseconds(250))
         }
     }
 
-    /// nil unless all nodes can go on with what they have kept.
+    /// Returns a start from the state that the nodes have kept, or nil unless all nodes can continue with it.
     func handedOverStart(after last: EpochRecord?, sinks: [RelationID: SinkRecord], _ part: Part)
         async throws(CoordinationError) -> SnapshotStart?
     {

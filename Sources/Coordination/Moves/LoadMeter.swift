@@ -4,13 +4,14 @@ internal import Dataflow
 internal import Log
 internal import Logging
 
-/// Measures what the placement of vnodes depends on: this node's part, and that of all nodes.
+/// Measures the load from which the coordinator decides where vnodes go. ``own()`` measures this node's state and work,
+/// and ``all()`` collects that from all nodes. When ``NodeMembership`` wants the load, this type feeds it the result.
 @NodeActor final class LoadMeter {
     private let context: NodeContext
     private let control: ControlLog
     private let membership: NodeMembership
     private let generation: CurrentGeneration
-    /// The last two, the older one first. They are at least ``window`` apart.
+    /// The last two readings of the counters, the older one first. They are at least ``window`` apart.
     private var counts: [Counts] = []
 
     private struct Counts {
@@ -20,9 +21,9 @@ internal import Logging
         let rows: [Int]
     }
 
-    /// Rates cover at least so many microseconds.
+    /// The shortest time that a rate covers, in microseconds.
     private static let window: Int64 = 5_000_000
-    /// So long a node waits for the end of its epoch.
+    /// How long a measurement waits for the workers to finish their epoch.
     private nonisolated static let limit: Duration = .milliseconds(1_500)
 
     nonisolated init(
@@ -59,7 +60,7 @@ internal import Logging
         return load
     }
 
-    /// Nodes that do not answer are left out. nil before the first assignment.
+    /// Returns the load of all nodes that answer, or nil before the first assignment.
     func all() async -> ClusterLoad? {
         guard let assignment: Assignment = control.state.cluster.assignment else { return nil }
         let time = context.now

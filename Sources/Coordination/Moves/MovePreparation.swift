@@ -23,11 +23,12 @@ internal import Logging
         var doneAt: Instant?
     }
 
-    /// How long a drain and a join wait, and how often they look. A node that is drained may be about to stop.
+    /// How long a drain and a join wait for the snapshot, and how often they check. A drain waits only briefly, because
+    /// the node may be about to stop.
     private static let drainLimit = Duration.milliseconds(750)
     private static let joinLimit = Duration.seconds(30)
     private static let interval = Duration.milliseconds(5)
-    /// Microseconds for which a preparation counts.
+    /// For how many microseconds a finished preparation stays valid.
     private static let lifetime: Int64 = 5_000_000
 
     nonisolated init(
@@ -50,7 +51,8 @@ internal import Logging
         return ["work moves only when a snapshot can be read: \(held.reason)"]
     }
 
-    /// Whether the assignment may be appended now. If not, the coordinator decides again later: the reason may go away.
+    /// Whether the assignment may be appended now. If not, a preparation is running, and the coordinator decides again
+    /// later, when it may no longer want this assignment.
     func allows(_ next: Assignment) -> Bool {
         guard !next.isHandedOver, isPlanned(next), !generation.isPaused, state.hasCutTables || isWorking(before: next)
         else {
@@ -73,7 +75,7 @@ internal import Logging
         current = nil
     }
 
-    /// Nodes come or are drained, and none has failed.
+    /// Whether the assignment only adds or drains nodes, as opposed to recovering from a failed node.
     private func isPlanned(_ next: Assignment) -> Bool {
         let cluster = state.cluster
         guard generation.part?.generation == next.generation - 1,
@@ -84,7 +86,7 @@ internal import Logging
         }
     }
 
-    /// This node drives the epochs, and can make snapshots.
+    /// Whether this node drives the epochs, and can make snapshots.
     private func isWorking(before next: Assignment) -> Bool {
         generation.isAtWork && generation.leads && generation.part?.generation == next.generation - 1
             && generation.progress.isCaughtUp && context.configuration.snapshots?.interval != nil
@@ -92,7 +94,7 @@ internal import Logging
     }
 
     private func prepare(_ next: Assignment) async {
-        // Nothing could be replayed, so the nodes' memory may be the last copy of the state.
+        // The log can no longer be replayed, so the nodes' memory may be the last copy of the state.
         if state.hasCutTables, await !hasSoundSnapshot() {
             // The coordinator decides again in a moment.
             if !Task.isCancelled { current = nil }

@@ -1,32 +1,33 @@
 internal import Cluster
 package import Dataflow
 
-/// Vnodes on their way from one node to another, as operators see them.
+/// The vnodes that are moving from one node to another, as the status lists them.
 package struct MoveLine: Sendable, Hashable, Codable {
     package var from: String?
     package var to: String?
-    /// How many are still to move between these two.
+    /// How many vnodes are still to move between these two nodes.
     package var vnodesLeft: Int
     /// The share of the whole move that is done.
     package var progress: Double
     package var reason: String
-    /// nil unless the move waits.
+    /// Why the move waits, or nil if it does not.
     package var obstacle: String?
 }
 
-/// What evening out the load would do now.
+/// A preview of a rebalance: each node's load now and afterwards, and the vnodes that would move.
 package struct RebalancePlan: Sendable, Hashable, Codable {
     package struct Share: Sendable, Hashable, Codable {
         package var vnodes: Int
-        /// An estimate of their state, and the share of the time that the node's busiest worker is busy.
+        /// An estimate of the bytes of the vnodes' state.
         package var bytes: Int
-        /// nil in the first seconds after a change of nodes.
+        /// The share of the time that the node's busiest worker is busy. This is nil in the first seconds after a
+        /// change of nodes.
         package var busy: Double?
     }
 
     package struct Node: Sendable, Hashable, Codable {
         package var name: String
-        /// Its memory for state. nil if it has not answered.
+        /// The node's memory for state, or nil if the node has not answered.
         package var room: Int?
         package var now: Share
         package var planned: Share
@@ -41,7 +42,7 @@ package struct RebalancePlan: Sendable, Hashable, Codable {
 
     package var nodes: [Node] = []
     package var moves: [Step] = []
-    /// Keys that no move can help.
+    /// Notes about hot keys, whose load no move can spread.
     package var notes: [String] = []
 }
 
@@ -68,7 +69,7 @@ extension ClusterState {
 }
 
 extension NodeRuntime {
-    /// Empty if nothing moves. A recovery is one line.
+    /// Returns the running moves, or one line for a recovery. The result is empty if nothing moves.
     package func moveLines() -> [MoveLine] {
         guard let reason: String = reports.recoveryNote else { return control.state.cluster.moveLines }
         let replay: Progress = served.replay

@@ -2,28 +2,30 @@ internal import Actors
 package import Dataflow
 internal import Log
 
-/// What operators take for the first records of their tables, found by a replay on one worker.
+/// Measures the time and memory that operators need for the first records of their tables, so that the cost of a build
+/// can be estimated before it starts. The initialiser runs the trial, as a replay on one worker.
 ///
 /// Each round doubles the records that were read. The trial ends with the records, or after about two seconds.
 package struct BuildTrial: Sendable {
-    /// A node after the last round.
+    /// The measurements of one operator after the last round.
     package struct Figures: Sendable {
-        /// Of its state. For a view they are its rows, and for a source the records that were read.
+        /// The entries of the operator's state. For a view they are its rows, and for a source the records that were
+        /// read.
         package var entries: Int = 0
-        /// The same before the last round that brought it rows.
+        /// The entries before the last round in which the operator got rows.
         package var entriesBefore: Int = 0
         package var bytes: Int = 0
         package var seconds: Double = 0
         fileprivate var rowsIn: Int64 = 0
     }
 
-    /// Empty if even the first round was too much.
+    /// The measurements by operator. This is empty if even the first round exceeded the budget.
     package private(set) var nodes: [OperatorID: Figures] = [:]
     /// How many records each source has.
     package private(set) var records: [OperatorID: Int64] = [:]
 
     private static let firstRecords: Int64 = 512
-    /// No round begins beyond these, and one that takes four times as much is given up.
+    /// No further round begins once this budget is used up, and a trial that takes four times as much is cancelled.
     private static let budget: (time: Duration, bytes: Int) = (.seconds(1), 32 << 20)
 
     @NodeActor init(_ setup: DataflowSetup, until end: Frontier, _ replays: Replays) async {
@@ -60,7 +62,7 @@ package struct BuildTrial: Sendable {
                 }
             }
         } catch {
-            // The rounds before tell as much as is known.
+            // The measurements of the earlier rounds are still valid.
             return
         }
     }

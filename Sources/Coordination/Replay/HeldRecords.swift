@@ -2,14 +2,16 @@ internal import Actors
 internal import Dataflow
 internal import Log
 
-/// The records of a table, which nobody deletes until they are released. A scan reads them without workers.
+/// A hold on the records of a table, for a scan that reads the log without workers. Get one from
+/// ``Replays/records(of:)``, read through ``log(as:)``, and always call ``release()``. Until then, a retention does not
+/// delete the records.
 struct HeldRecords: Sendable {
     let topic: ControlState.Topic
     let table: ControlState.Topic.Table
     fileprivate let dataflow: DataflowID
     fileprivate let replays: Replays
 
-    /// Reads them as that table would.
+    /// Returns a reader that decodes the records with this schema.
     func log(as schema: TableSchema) -> TableLog {
         TableLog(
             schema, node: table.node, topic: topic.frontierName, topic.plan.origin, log: replays.context.log,
@@ -35,7 +37,7 @@ extension Replays {
                 try await hold(setup, nil, in: records.dataflow, for: "a query", where: \.losesRecords)
                 return records
             } catch {
-                // Some were given up just now. The scan begins behind them.
+                // Some records have just been deleted. The next attempt begins after them.
                 continue
             }
         }

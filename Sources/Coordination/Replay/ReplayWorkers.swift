@@ -3,14 +3,17 @@ internal import Cluster
 package import Dataflow
 package import Log
 
-/// Runs a replay on workers of its own, within a budget of memory. Once they are closed, their shards are its result.
+/// The temporary workers of one replay, which run within a memory budget.
+///
+/// ``Replays`` calls ``install()``, restores a snapshot if there is one, runs the steps, and calls ``close()``. Closing
+/// frees the operators' state. The shards remain as the replay's result, and ``rows(_:of:)`` or ``group()`` reads them.
 package struct ReplayWorkers: Sendable {
     package let pool: WorkerPool
-    /// For each worker.
+    /// The shards of each worker.
     package private(set) var shards: [ShardSet] = []
     /// The number under which the shards have the rows of the last step.
     package private(set) var epoch: Epoch = 0
-    /// Counts against the node's budget for as long as anybody has these workers.
+    /// The workers' memory, which counts against the node's budget for as long as this value exists.
     let memory: MemoryBudget.Share
     private(set) var replay: Replay
     private let configuration: RuntimeConfiguration
@@ -18,7 +21,8 @@ package struct ReplayWorkers: Sendable {
     private let bytesMax: Int
     private let reading: Task<Void, Never>
 
-    /// Of a partition in one step. Tables' memory is counted only between the steps.
+    /// The most records of a partition in one step. Steps are limited because tables' memory is counted only between
+    /// them.
     private static let stepRecordsMax: Int64 = 250_000
 
     /// - Parameters:
@@ -48,7 +52,7 @@ package struct ReplayWorkers: Sendable {
         reading = Task { await pool.service.run() }
     }
 
-    /// What came of the records so far.
+    /// The reports about the records that have been read so far.
     package var reports: [SourceReport] { replay.reports.all }
 
     package mutating func install() async throws(CoordinationError) {
@@ -60,7 +64,7 @@ package struct ReplayWorkers: Sendable {
         }
     }
 
-    /// Between the install and the first step.
+    /// Restores a snapshot. Call this between ``install()`` and the first step.
     package mutating func restore(_ snapshot: SnapshotSource, from store: SnapshotStore) async throws(CoordinationError)
     {
         do throws(SnapshotError) {
@@ -74,7 +78,7 @@ package struct ReplayWorkers: Sendable {
         try replay.finishStep([StepReport(worker: 0, sources: known, bytesRead: [:])])
     }
 
-    /// Runs steps up to an end, at least one. The last one puts out a snapshot, if one is ordered.
+    /// Runs at least one step, and more until `end` is reached. The last step captures a snapshot, if one is ordered.
     ///
     /// - Throws: `tooLarge` beyond the budget, `timeout` if the task is cancelled, or `sourceFailed`.
     package mutating func run(
@@ -119,7 +123,7 @@ package struct ReplayWorkers: Sendable {
     package func close() async {
         await pool.close("the replay is over")
         reading.cancel()
-        // The rows of a table are its operator's.
+        // A table's rows are its operator's state, so their memory stays counted.
         guard shards.allSatisfy(\.tables.isEmpty) else { return }
         var bytes: Int = 0
         for shard in shards.flatMap(\.views.values) { bytes += await shard.size.bytes }

@@ -20,7 +20,7 @@ extension NodeRuntime {
         }
         let slices: [PartitionSlice]
         do throws(QueryError) {
-            // A thread waits for the log between its batches.
+            // There are more threads than workers, because each thread waits for the log between its batches.
             slices = try await source.slices(request, threadsMax: 2 * context.configuration.workers)
         } catch {
             await held.release()

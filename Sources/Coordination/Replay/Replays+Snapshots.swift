@@ -17,7 +17,7 @@ extension Replays {
                 "the first records of \"\(state.catalog.name(of: table))\" were deleted, so nothing can be replayed")
         }
         let end = LogPosition(epoch: snapshot.epoch, frontier: start.frontier, clock: snapshot.clock)
-        // The log comes first, so that no record is deleted between the check above and its hold.
+        // The replay from the log runs first, so that no record is deleted between the check above and its hold.
         let replayed: [SinkTotals] = try await totals(of: views, from: .log, until: end)
         let kept: [SinkTotals] = try await totals(of: views, from: .snapshot(snapshot), until: end)
         guard let place: Int = views.indices.first(where: { kept[$0] != replayed[$0] }) else { return views.count }
@@ -30,7 +30,7 @@ extension Replays {
     private func totals(of views: [RelationID], from start: Replay.Start, until end: LogPosition)
         async throws(CoordinationError) -> [SinkTotals]
     {
-        // It needs as much as the pipeline, which is more than queries may have.
+        // The replay needs as much memory as the pipeline, which is more than queries may have.
         let bytes = Int128(context.configuration.memory.views) + Int128(StateDisk.shared.diskMax ?? 0)
         var use = Use(
             reader: "a check of a snapshot", subject: "the snapshot's views", bytesMax: Int(clamping: bytes),

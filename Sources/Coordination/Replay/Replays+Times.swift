@@ -3,7 +3,8 @@ internal import Dataflow
 internal import Log
 
 extension Replays {
-    /// What came of the records below these offsets, in the tables that can have late records.
+    /// Replays the records below these offsets in the tables that can have late records, and returns the reports with
+    /// their event times.
     func reports(below end: Frontier) async throws(CoordinationError) -> [SourceReport] {
         let sources: [DataflowSetup.Source] = state.orderedTopics.compactMap { topic in
             let tables: [ControlState.Topic.Table] = topic.tables.filter(\.schema.mayHaveLateRecords)
@@ -11,7 +12,7 @@ extension Replays {
             return DataflowSetup.Source(topic, tables: tables, keeping: [])
         }
         guard !sources.isEmpty else { return [] }
-        // The caller is the one who deletes.
+        // No hold is needed, because the caller is the retention that would delete the records.
         let use = Use(reader: "a retention", subject: "the times of old records", isQuery: false, isHeld: true)
         return try await run(Replay(DataflowSetup(nodes: [], sources: sources), in: newDataflow()), for: use) {
             workers async throws(CoordinationError) in try await workers.run(until: end, clock: nil)

@@ -2,31 +2,37 @@ internal import Actors
 internal import Dataflow
 internal import Log
 
-/// Keeps the snapshots and records that replays and scans read, and runs replays beside the pipeline.
+/// Runs replays beside the pipeline. A replay computes operators again from the log or from a snapshot, for example to
+/// read past rows or to verify a view.
 ///
-/// A use of replay is an extension of this type: it calls ``run(_:from:until:only:own:for:progress:)``, and does something
-/// with the result. `Replays+Tables.swift` is a short one.
+/// ``run(_:from:until:only:own:for:progress:)`` runs the operators on temporary workers with a memory budget, and
+/// returns their shards. The pipeline's own state is not touched. Each use is an extension of this type, and
+/// `Replays+Tables.swift` is a short example.
+///
+/// This type also holds the snapshots and records that replays, scans and the pipeline's backfills read, so that no
+/// retention deletes them before the reader is done.
 @NodeActor final class Replays {
     let context: NodeContext
     let snapshots: Snapshots
     private let control: ControlLog
     private let holds: SnapshotHolds
-    /// What each dataflow reads.
+    /// The hold on what each dataflow reads.
     private var held: [DataflowID: SnapshotHold] = [:]
     private var dataflowsMade: Int = 0
 
-    /// Why a replay runs, and what it may take.
+    /// Why a replay runs, and which resources it may use.
     struct Use: Sendable {
-        /// Who it is, for those who want to delete what it reads: "a query".
+        /// A description of the reader, such as "a query", for messages to those who want to delete what it reads.
         var reader: String
-        /// What it computes: "the rows of t".
+        /// A description of the result, such as "the rows of t", for error messages.
         var subject: String
         var bytesMax: Int = .max
-        /// Whether its memory also counts against the budget of queries.
+        /// Whether the replay's memory also counts against the budget of queries.
         var isQuery: Bool = true
-        /// nil for as many as the node has.
+        /// The number of workers, or nil for as many as the node has.
         var workers: Int?
-        /// Whether the caller holds its snapshot and its records already. They need not be kept any more then.
+        /// Whether the caller already holds the snapshot and the records. The replay then takes no hold, and works even
+        /// if the control log no longer keeps them.
         var isHeld: Bool = false
     }
 
@@ -39,7 +45,8 @@ internal import Log
 
     var state: ControlState { control.state }
 
-    /// Holds and file readers are told apart by dataflow. No generation has this one.
+    /// Returns a new id under which a replay's holds and file readers are kept. It is negative, so no generation uses
+    /// it.
     func newDataflow() -> DataflowID {
         dataflowsMade += 1
         return DataflowID(-dataflowsMade)
@@ -70,7 +77,7 @@ internal import Log
         }
     }
 
-    /// The same for a caller that chooses the ends while it runs.
+    /// Runs a replay whose caller chooses the end of each step, in `steps`.
     func run(_ given: Replay, for use: Use, _ steps: (inout ReplayWorkers) async throws(CoordinationError) -> Void)
         async throws(CoordinationError) -> ReplayWorkers
     {
@@ -130,7 +137,7 @@ internal import Log
         }
     }
 
-    /// The generation is over, and so are all its dataflows.
+    /// Releases the holds of all backfills, because their generation is over.
     func releaseBuilds() { for dataflow in held.keys where dataflow > .main { release(dataflow) } }
 
     // MARK: Starts and holds
@@ -157,9 +164,10 @@ internal import Log
         return try setup.begin(with: manifest, content, in: dataflow, owners: owners ?? content.owners)
     }
 
-    /// Keeps a dataflow's snapshot, and its records in some topics, from being deleted until it is released.
+    /// Keeps a dataflow's snapshot, and its records in the topics that `isHeld` selects, from being deleted until the
+    /// dataflow is released.
     ///
-    /// - Throws: `superseded` if some of that was given up just now.
+    /// - Throws: `superseded` if some of them have just been deleted.
     func hold(
         _ setup: DataflowSetup, _ snapshot: SnapshotManifest?, in dataflow: DataflowID, for reader: String,
         where isHeld: (ControlState.Topic) -> Bool
@@ -191,6 +199,7 @@ internal import Log
 }
 
 extension ControlState.Topic {
-    /// A hold in a cluster costs a write. So scans and builds take none for other topics.
+    /// Whether the topic's records can be deleted. Scans and builds hold only such topics, because a hold in a cluster
+    /// costs a write.
     var losesRecords: Bool { retention != nil || !trimmed.isEmpty }
 }

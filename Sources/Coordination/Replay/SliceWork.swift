@@ -2,9 +2,10 @@ package import Dataflow
 internal import Log
 internal import Logging
 
-/// What a partial replay does. The journal keeps it while the replay runs, so that any node can go on with it.
+/// The description of a partial replay. The journal keeps it while the replay runs, so that any node can continue.
 ///
-/// Its condition may have personal values. So it stays out of the control log, which no erasure reaches.
+/// The replay's condition may contain personal values. So it is not stored in the control log, which no erasure
+/// reaches.
 package struct SliceWork: Sendable, Codable {
     package let partialBackfill: PartialBackfill
     /// The readers that are computed whole afterwards.
@@ -24,7 +25,7 @@ package struct SliceWork: Sendable, Codable {
 }
 
 extension NodeRuntime {
-    /// Call it once the replay's record is stored.
+    /// Writes a partial replay's work to the journal. Call this once the replay's record is stored.
     package func journal(_ work: SliceWork, of replay: ReplayRecord) async throws(CoordinationError) {
         var records = RecordSet()
         records.append(key: SliceWork.key(of: replay), value: try ControlCodec.encodeValue(work))
@@ -32,7 +33,8 @@ extension NodeRuntime {
         _ = try await appends.append([PartitionAppend(partition: SystemTopic.commits, records: records)])
     }
 
-    /// nil if the replay's session has failed before it wrote that, or if an erasure has emptied the journal.
+    /// Reads a partial replay's work from the journal. Returns nil if the replay's session failed before writing it, or
+    /// if an erasure has emptied the journal.
     package nonisolated func journaledWork(of replay: ReplayRecord) async throws -> SliceWork? {
         let offsets: Range<Int64> = try await journalOffsets()
         guard !offsets.isEmpty else { return nil }
@@ -43,7 +45,7 @@ extension NodeRuntime {
         return try found.map { try ControlCodec.decodeValue($0) }
     }
 
-    /// Tells of a replay that no client waits for.
+    /// Logs the failure of a replay that no client waits for.
     package func noteFailure(of replay: ReplayRecord, _ message: String) {
         context.logger.warning(
             "a replay has failed", metadata: ["replay": "\(replay.head.source)", "error": "\(message)"])

@@ -1,9 +1,9 @@
-/// How much of the last seconds the workers' threads were working.
+/// Computes the share of the last seconds in which each worker's thread was working, from its total busy time.
 ///
-/// Several callers may ask at any time. A question never shortens the period that another answer covers.
+/// Several callers may ask at any time. One call never shortens the period that another call's answer covers.
 struct BusyMeter {
     private struct Sample {
-        /// Nanoseconds of the monotonic clock.
+        /// When the sample was taken, in nanoseconds of the monotonic clock.
         var time: Int64
         /// How many nanoseconds the thread had worked since its start.
         var busy: Int64
@@ -11,7 +11,7 @@ struct BusyMeter {
 
     /// How far back an answer looks, in nanoseconds, if anybody asked that long ago.
     private static let window: Int64 = 10_000_000_000
-    /// Questions that are closer together share one sample. So there are at most 100 in the window.
+    /// Calls within this many nanoseconds share one sample, so there are at most 100 samples in the window.
     private static let spacing: Int64 = 100_000_000
 
     private let began: Int64

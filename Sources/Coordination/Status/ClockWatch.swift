@@ -1,8 +1,8 @@
 internal import Actors
 internal import Cluster
 
-/// Finds nodes whose clocks are ahead or behind. These clocks date the records. So a wrong one makes events late, or
-/// makes `now()` stand still.
+/// Finds nodes whose clocks are ahead or behind, for the status's warnings. The nodes' clocks date the records, so a
+/// wrong clock makes events late, or makes `now()` stand still.
 @NodeActor package final class ClockWatch {
     private let context: NodeContext
     private let control: ControlLog
@@ -10,7 +10,7 @@ internal import Cluster
     private var found: [String] = []
     private var looksAgainAt: Int64 = .min
 
-    /// Microseconds between two looks, which ask all nodes.
+    /// The microseconds between two checks, each of which asks all nodes.
     private static let interval: Int64 = 10_000_000
 
     nonisolated init(_ context: NodeContext, control: ControlLog, membership: NodeMembership) {
@@ -19,7 +19,7 @@ internal import Cluster
         self.membership = membership
     }
 
-    /// What is wrong, a sentence for each clock. Found anew every ten seconds at most.
+    /// Returns a warning for each wrong clock. The result is cached for ten seconds.
     func warnings() async -> [String] {
         let now = MonotonicClock.nanoseconds / 1_000
         guard now >= looksAgainAt else { return found }
@@ -42,7 +42,7 @@ internal import Cluster
         _ offsets: [(node: String, ahead: Int64)], own: String?, logAhead: Int64
     ) -> [String] {
         let wrong = offsets.filter { abs($0.ahead) >= toleratedMax }
-        // Where this node differs from most others, it is the one.
+        // If this node differs from most others, its own clock is the wrong one.
         if let own, wrong.count > 1, wrong.count > offsets.count / 2 {
             let middle = wrong.map(\.ahead).sorted()[wrong.count / 2]
             return ["the clock of node \(own) is \(difference(-middle)) those of most others: set it"]
@@ -58,7 +58,8 @@ internal import Cluster
         return texts
     }
 
-    /// Microseconds that clocks may differ by: the answers of slow nodes take some of it.
+    /// By how many microseconds clocks may differ. The margin is wide, because slow answers add to the measured
+    /// difference.
     private nonisolated static let toleratedMax: Int64 = 10_000_000
 
     private nonisolated static func difference(_ ahead: Int64) -> String {

@@ -17,7 +17,7 @@ package struct ClusterStatus: Sendable, Hashable, Codable {
     package var members: [Member]
     /// The connector tasks, with the node that runs each.
     package var tasks: [String: String]
-    /// nil if nothing moves.
+    /// The running moves of vnodes, or nil if nothing moves.
     package var moves: [MoveLine]?
 
     package struct Member: Sendable, Hashable, Codable {

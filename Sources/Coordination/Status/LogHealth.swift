@@ -33,16 +33,16 @@ package struct LogTrouble: Sendable, Hashable, Codable {
     }
 
     package var kind: Kind
-    /// The log's first message about it.
+    /// The message of the first error that showed the problem.
     package var message: String
-    /// Microseconds since 1970.
+    /// When the problem began, in microseconds since 1970.
     package var since: Int64
 }
 
-/// Knows from the results of its calls whether the log works. It logs a problem once when it begins and once when it is
-/// over.
+/// Tracks whether the log works, from the results of the node's ordinary calls, which ``WatchedLog`` reports here. The
+/// status shows ``trouble``. A problem is logged once when it begins and once when it is over, not at each failed call.
 final class LogHealth: Sendable {
-    /// A successful write says nothing about reads, and the reverse.
+    /// Reads and writes are tracked separately, because one can work while the other fails.
     enum Side: Int {
         case writing, reading
     }
@@ -55,8 +55,8 @@ final class LogHealth: Sendable {
         var newestTime: Int64?
     }
 
-    /// A problem is over when a call succeeds this long after the last failure. While only some calls succeed, it
-    /// continues.
+    /// A problem is over when a call succeeds this many nanoseconds after the last failure. So it lasts while only some
+    /// calls succeed.
     private static let quiet: Int64 = 2_000_000_000
 
     private let state = Mutex(State())
@@ -196,7 +196,7 @@ struct WatchedLog: EventLog {
             health.failed(.writing, error)
             throw error
         }
-        // It says nothing about other problems.
+        // Free space ends only a problem of a full disk, and says nothing about other problems.
         if health.trouble?.kind == .diskFull { health.worked(.writing) }
     }
 

@@ -5,7 +5,7 @@ internal import Synchronization
 
 /// A node's answer when it is asked for its report.
 struct MemberReport: Sendable {
-    /// nil for a node that never joins a cluster.
+    /// The node that was asked, or nil without a cluster.
     var node: NodeID?
     var answer: Result<NodeReport, CoordinationError>
     /// How many microseconds the node's clock is ahead of this one's. The error is at most the time that the answer took.

@@ -1,4 +1,4 @@
-/// Rates over the last seconds, from counts at points in time. Times are nanoseconds of a monotonic clock.
+/// Computes the rates of epochs and records over the last few seconds. Times are nanoseconds of a monotonic clock.
 struct Meter: Sendable {
     private struct Sample {
         var second: Int64

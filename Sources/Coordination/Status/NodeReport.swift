@@ -1,7 +1,7 @@
 package import Actors
 package import Log
 
-/// A node's report about itself, for another node that an operator asks.
+/// A node's report about itself. The node that an administrator asks collects one from each member.
 package struct NodeReport: Sendable, Hashable, Codable {
     /// A worker in the generation that the node takes part in.
     package struct Worker: Sendable, Hashable, Codable {
@@ -53,7 +53,7 @@ package struct NodeReport: Sendable, Hashable, Codable {
 
 /// A worker of the cluster. For nodes that do not answer, it comes from the assignment.
 package struct WorkerLine: Sendable, Hashable, Codable {
-    /// nil for a node that never joins a cluster.
+    /// The name of the worker's node, or nil without a cluster.
     package var node: String?
     package var worker: Int
     package var vnodes: Int
@@ -67,22 +67,22 @@ package struct WorkerLine: Sendable, Hashable, Codable {
 package struct ConnectorLine: Sendable, Hashable, Codable {
     package var table: String
     package var connector: String
-    /// nil if it has no task, or no node runs it.
+    /// The node that runs the connector's task. This is nil if there is no task, or if no node runs it.
     package var node: String?
     package var state: ConnectorStatus.State
     package var records: Int64
     package var bytes: Int64
     package var restarts: Int64
-    /// Of a sink: for how long it has had changes that are not at its target, in microseconds.
+    /// For how many microseconds a sink has had changes that have not reached its target.
     package var lag: Int64?
     package var error: String?
-    /// Of a source: how far it is behind.
+    /// How far a source is behind its system.
     package var behind: SourceLag?
-    /// If there are several: the status of each task.
+    /// The status of each task, if the connector has several.
     package var tasks: [ConnectorStatus]?
 }
 
-/// How far a node has got.
+/// One node's committed epoch and lag, as the status lists them.
 package struct EpochLine: Sendable, Hashable, Codable {
     package var node: String?
     package var generation: Generation?

@@ -39,11 +39,11 @@ package struct PipelineStatus: Sendable, Hashable, Codable {
     /// creation of an event by a generator with a rate.
     package var latency: Latency
     package var memoryBytes: Int64
-    /// What the node that says it keeps, and may keep; nil from one of an earlier build.
+    /// The memory that the reporting node uses and may use. This is nil from a node of an earlier build.
     package var memory: Memory?
-    /// By topic, records that clients appended at that node since it began: by a push or an INSERT.
+    /// How many records clients have pushed or inserted through the reporting node since it started, by topic.
     package var appended: [String: Int64]?
-    /// What operators should see to, a sentence each; nil for nothing.
+    /// The problems that need an administrator's attention, one sentence each, or nil if there are none.
     package var warnings: [String]?
     /// Where PostgreSQL's clients reach this node, as host and port.
     package var postgres: String?
@@ -53,13 +53,13 @@ package struct PipelineStatus: Sendable, Hashable, Codable {
     package var logTrouble: LogTrouble?
     /// The topics that no table reads. nil from a node of an earlier build.
     package var unreadTopics: Unread?
-    /// Those of the driver, a thousand at most.
+    /// The driver's background jobs, a thousand at most.
     package var jobs: [JobLine]?
 
     package struct Unread: Sendable, Hashable, Codable {
         package var count: Int
         package var bytes: Int64
-        /// The first few, by size.
+        /// The largest of the unread topics.
         package var largest: [UnreadTopic]
     }
 
@@ -71,16 +71,17 @@ package struct PipelineStatus: Sendable, Hashable, Codable {
         case paused
     }
 
-    /// Bytes.
+    /// A node's use of memory and its limits, in bytes.
     package struct Memory: Sendable, Hashable, Codable {
-        /// What views keep, with those that are being built, and what they may.
+        /// The memory of views, including those that are being built. `viewsMax` is its limit.
         package var views: Int
         package var viewsMax: Int
-        /// What queries hold, answers that clients have not taken, and what is on its way into the log or to other workers.
+        /// The memory of running queries. `answers` are results that clients have not fetched, and `buffers` are data
+        /// on its way into the log or to other workers.
         package var queries: Int
         package var answers: Int
         package var buffers: Int
-        /// What these three may hold together.
+        /// The limit for `queries`, `answers` and `buffers` together.
         package var othersMax: Int
         /// What backlogs may keep in memory, and the files that have the rest. nil from an earlier build.
         package var backlogsMax: Int?
@@ -95,19 +96,20 @@ package struct PipelineStatus: Sendable, Hashable, Codable {
         package var rows: Int
         package var bytes: Int
         package var progress: Progress?
-        /// Why it cannot answer queries.
+        /// Why the view cannot answer queries.
         package var failure: String?
-        /// The tables that it reads and that are loading or have stopped. They make it stale.
+        /// The tables under the view that are loading or have stopped, which make it stale.
         package var stoppedTables: [String]
-        /// Those of them that are loading. nil for none.
+        /// The tables among `stoppedTables` that are loading, or nil for none.
         package var loadingTables: [String]?
-        /// Which expectation holds it. nil if none does.
+        /// Why the view is held at an earlier epoch, or nil if it is not.
         package var held: String?
         /// Why the view must be computed again after an upgrade. nil if no corrected fault affects it.
         package var correction: String?
-        /// Its share of the operators' memory. `bytes` are those of its rows. nil from an earlier build.
+        /// The view's share of the operators' memory, without its rows, which `bytes` counts. This is nil from an
+        /// earlier build.
         package var stateBytes: Int?
-        /// The files of its rows, and its share of the operators' files. nil from an earlier build.
+        /// The bytes on disk of the view's rows and of its share of the operators. This is nil from an earlier build.
         package var diskBytes: Int?
         /// The share of its shards that have a copy on another node. nil on a node that is alone.
         package var copied: Double?
@@ -125,15 +127,15 @@ package struct PipelineStatus: Sendable, Hashable, Codable {
         package var unknownFields: [String: Int64]?
         /// How many of the topic's records the committed epoch does not cover.
         package var lag: Int64
-        /// Microseconds since 1970.
+        /// The table's watermark, in microseconds since 1970.
         package var watermark: Int64?
-        /// Why it is no longer read.
+        /// Why the table is no longer read.
         package var failure: String?
-        /// Microseconds since the log's oldest record of it was appended. nil if the log has none.
+        /// The age in microseconds of the table's oldest record in the log, or nil if the log has none.
         package var oldestAge: Int64?
-        /// In microseconds. nil if its records stay for ever.
+        /// The table's retention in microseconds, or nil if its records stay for ever.
         package var retention: Int64?
-        /// Why it has records that are older than that. nil while the retention is kept.
+        /// Why the table has records that are older than its retention, or nil if it has none.
         package var retentionDelay: String?
     }
 
@@ -145,7 +147,7 @@ package struct PipelineStatus: Sendable, Hashable, Codable {
 
     package struct Latency: Sendable, Hashable, Codable {
         package var count: Int64
-        /// In microseconds. They are upper bounds of the buckets.
+        /// The quantiles of the latency, in microseconds. They are upper bounds of the histogram's buckets.
         package var p50: Int64?
         package var p90: Int64?
         package var p99: Int64?

@@ -3,7 +3,7 @@ package struct QueryLine: Hashable, Sendable, Codable {
     package var id: Int
     package var statement: String
     package var seconds: Double
-    /// The bytes that it holds.
+    /// The bytes of memory that the query holds.
     package var bytes: Int
 
     package init(id: Int, statement: String, seconds: Double, bytes: Int) {
@@ -16,7 +16,8 @@ package struct QueryLine: Hashable, Sendable, Codable {
     /// What stands for a statement that the client may not read, as in PostgreSQL.
     package static let hiddenStatement: String = "<insufficient privilege>"
 
-    /// A statement may have values of rows, and operators may not read these.
+    /// Returns the line as a client may see it. Only administrators see the statement, because it may contain values of
+    /// rows.
     package func shown(toAdministrator isAdministrator: Bool) -> QueryLine {
         isAdministrator ? self : QueryLine(id: id, statement: Self.hiddenStatement, seconds: seconds, bytes: bytes)
     }

@@ -2,16 +2,17 @@ internal import Actors
 internal import Log
 internal import Logging
 
-/// Finds out how old the oldest record of each stored topic is.
+/// Finds the age of the oldest record of each stored topic, so that the status can show whether retentions are kept. A
+/// partition's first record is read again only when the partition has been trimmed.
 @NodeActor final class RecordAges {
     private let context: NodeContext
     private let control: ControlLog
     /// Where each partition with records begins, and when the record there was appended.
     private var oldest: [TopicPartition: (offset: Int64, time: Int64)] = [:]
-    /// Those who wait for the look that is under way. nil if none is.
+    /// The callers that wait for the running refresh, or nil if no refresh is running.
     private var waiters: [AsyncSignal]?
 
-    /// The status must not wait for a log that stands still. It shows the last look then.
+    /// How long the status waits for a refresh. After that it shows the last result, so a stalled log cannot block it.
     private static let timeout = Duration.milliseconds(250)
 
     nonisolated init(_ context: NodeContext, control: ControlLog) {
@@ -19,7 +20,7 @@ internal import Logging
         self.control = control
     }
 
-    /// In microseconds, by topic. Topics without records are missing.
+    /// Returns the age of each topic's oldest record, in microseconds. Topics without records are left out.
     func ages() async -> [String: Int64] {
         let signal = AsyncSignal()
         if waiters == nil { Task { await look() } }
@@ -34,7 +35,7 @@ internal import Logging
         let topics = control.state.orderedTopics.filter(\.plan.origin.isStored).map(\.partitions)
         let all = Set(topics.joined())
         oldest = oldest.filter { all.contains($0.key) }
-        // One topic that is lost says nothing about the others.
+        // If the call for all topics fails, each is tried alone, because one lost topic says nothing about the others.
         if !all.isEmpty, await !look(at: Array(all)), context.health.trouble == nil {
             for partitions in topics { await look(at: partitions) }
         }
@@ -44,7 +45,7 @@ internal import Logging
     /// Returns false if the log does not say where the partitions begin.
     @discardableResult
     private func look(at partitions: [TopicPartition]) async -> Bool {
-        // These calls say nothing about the health of the log.
+        // These calls bypass `LogHealth`, because their failures say nothing about the health of the log.
         let log: any EventLog = context.stored ?? context.log
         do throws(LogError) {
             for (partition, bounds) in try await log.bounds(partitions)

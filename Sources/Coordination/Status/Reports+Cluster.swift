@@ -3,7 +3,7 @@ internal import Cluster
 internal import Dataflow
 internal import Log
 
-/// The state of the cluster.
+/// Builds the ``ClusterStatus`` and the cluster's metrics.
 extension Reports {
     func cluster() -> ClusterStatus {
         let cluster = state.cluster
@@ -36,7 +36,7 @@ extension Reports {
             tasks: Dictionary(tasks) { $1 }, moves: state.move == nil ? nil : cluster.moveLines)
     }
 
-    /// nil for a node that never joins a cluster.
+    /// Returns the cluster's metrics, or nil on a node that runs without a cluster.
     func figures() -> ClusterFigures? {
         guard context.cluster != nil else { return nil }
         var figures = ClusterFigures()

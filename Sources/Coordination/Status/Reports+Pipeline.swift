@@ -2,7 +2,7 @@ internal import Actors
 package import Dataflow
 internal import Log
 
-/// What the operators of a generation have done and keep since it began.
+/// The statistics of views' operators since the generation began, summed over the nodes.
 package struct OperatorFacts: Sendable {
     /// For each view, its operators in order of id, including those that it shares with other views.
     package var views: [RelationID: [OperatorStatistics]] = [:]
@@ -11,7 +11,7 @@ package struct OperatorFacts: Sendable {
     package var nodesAnswered = 0
 }
 
-/// The state of the pipeline.
+/// Builds the ``PipelineStatus``.
 extension Reports {
     /// The pipeline's status from the node that drives the epochs, or from this node if that one cannot be reached.
     func driversPipeline(isBrief: Bool = false) async -> PipelineStatus {
@@ -78,7 +78,7 @@ extension Reports {
         return found + move.warnings
     }
 
-    /// nil unless the cluster recovers.
+    /// The status text about a running recovery, or nil if the cluster is not recovering.
     var recoveryNote: String? {
         guard context.cluster != nil, served.phase == .ready, !isHandingOver,
             !served.isReady || (generation.part != nil && !generation.isAtWork)
@@ -88,7 +88,8 @@ extension Reports {
         return "\(text): \(state.cluster.withPlainNames(end.reason))"
     }
 
-    /// The nodes change, and keep their state. That takes a moment, and is no recovery.
+    /// Whether the nodes are changing with a handover of their state. That takes a moment, and does not count as a
+    /// recovery.
     private var isHandingOver: Bool {
         state.move != nil && state.cluster.assignment?.isHandedOver == true
             || !state.isAlone && state.cluster.successor != nil
@@ -109,17 +110,19 @@ extension Reports {
     func nodeStatus() async -> PipelineStatus {
         let facts = await generation.part?.member.facts() ?? MemberFacts()
         var connectors: [String: ConnectorStatus] = await connectorStatus([:])
-        // What waits for a sink lies on all nodes. They are asked only if it is more than a second behind.
+        // The changes that wait for a sink lie on all nodes. Those are asked only if a sink is more than a second
+        // behind.
         if context.cluster != nil, sinks.names.contains(where: { connectors[$0]?.lag ?? 0 > 1_000_000 }) {
             connectors = sinks.adding(await generation.part?.group.facts(), to: connectors)
         }
         return await status(facts, connectors: connectors)
     }
 
-    /// The same without the views. It asks no worker, and costs nothing for each view.
+    /// Like ``nodeStatus()``, without the views. This asks no worker, so its cost does not grow with the views.
     func briefNodeStatus() async -> PipelineStatus { await status(nil, connectors: await connectorStatus([:])) }
 
-    /// Without facts, it leaves out the views, their memory and the ages of records.
+    /// Builds the status from the workers' facts. Without facts, it leaves out the views, their memory and the ages of
+    /// records.
     private func status(_ known: MemberFacts?, connectors: [String: ConnectorStatus]) async -> PipelineStatus {
         let facts: MemberFacts = known ?? MemberFacts()
         let connectors: [String: ConnectorStatus] = sinks.adding(known, to: connectors)
@@ -134,7 +137,7 @@ extension Reports {
             let name: RelationID = relation.id
             let isActive = served.serving?.isActive(name) ?? false
             let suspension = idle.contains(name) ? state.suspension(of: name) : nil
-            // Of a view that is built again the last rows are shown.
+            // A view that is being built again shows its last rows.
             let hold: ViewHold? = served.serving?.holds.oldest(over: [name])
             let isStale = served.serving?.stale[name] != nil || hold != nil
             var view = PipelineStatus.View(

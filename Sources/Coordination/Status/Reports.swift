@@ -4,7 +4,15 @@ internal import Dataflow
 internal import Log
 internal import Logging
 
-/// The nodes' reports about themselves, for operators. Any node can ask the others.
+/// Builds what administrators see of a running system: the status of the pipeline, the cluster and the connectors, and
+/// the measurements.
+///
+/// ``NodeRuntime`` forwards such requests here. A report reads the state of the other components and changes none of
+/// it. Any node can answer: it asks the driver or all nodes, with short time limits, and reports what it knows if they
+/// do not answer. The status is needed most when something is broken.
+///
+/// On the driver, a job also samples the workers' counters into ``Gauges``. The extensions of this type each cover one
+/// kind of report.
 @NodeActor final class Reports {
     let context: NodeContext
     let control: ControlLog
@@ -23,7 +31,7 @@ internal import Logging
     let clocks: ClockWatch
     let ages: RecordAges
     var gauges: Gauges = Gauges()
-    /// What the callers of recorded functions have said last.
+    /// The last report of each caller of recorded functions.
     var calls: [ObjectIdentifier: Measures.Calls] = [:]
     var ageMemory: AgeMemory = AgeMemory()
 
@@ -84,8 +92,8 @@ internal import Logging
         }
     }
 
-    /// Where topics end now, even if no epoch has looked lately. For files and virtual Kafka topics, where they ended at
-    /// the last look.
+    /// Returns where the topics end now, even if no epoch has polled them lately. For files and virtual Kafka topics,
+    /// it returns the ends at the last poll.
     private func topicEnds() async -> [String: Int64] {
         var ends = epochs.ends
         let now = WallClock.microseconds
@@ -191,6 +199,8 @@ internal import Logging
         return lag
     }
 
+    /// Returns how far the committed epoch is behind in each partition.
+    ///
     /// - Throws: `notReady` if the node that drives the epochs does not answer.
     func lagLines() async throws(CoordinationError) -> [LagLine] {
         guard let driver = await driverReport() else {

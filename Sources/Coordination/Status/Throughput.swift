@@ -2,13 +2,15 @@ internal import Actors
 internal import Dataflow
 internal import Log
 
-/// How much is committed, and how long that takes. A duration begins with an append on this node, or with the creation
-/// of an event by a generator with a rate. It ends when the epoch that covers the record is committed.
+/// Measures the rates of committed epochs and records, and the latency of records, for the status.
+///
+/// A latency begins with an append on this node, or with the creation of an event by a generator with a rate. It ends
+/// when the epoch that covers the record is committed.
 struct Throughput {
     /// An append on this node that no committed epoch covers yet.
     private struct OpenAppend {
         var frontier: Frontier
-        /// In nanoseconds of the monotonic clock.
+        /// When the append began, in nanoseconds of the monotonic clock.
         var start: Int64
     }
 
@@ -16,7 +18,7 @@ struct Throughput {
     private var meter = Meter()
     private var open: [OpenAppend] = []
 
-    /// Further appends are not measured. No epoch has been committed for a long time then.
+    /// The most open appends that are measured. This is reached only if no epoch has been committed for a long time.
     private static let openMax = 100_000
     /// How many samples per second each partition of a paced generator gives.
     private static let pacedSamplesPerSecond = 1000.0

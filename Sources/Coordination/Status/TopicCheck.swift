@@ -2,7 +2,8 @@ internal import Actors
 internal import Dataflow
 internal import Log
 
-/// Is held up for as long as the settings of a topic in Kafka endanger its records.
+/// A job that checks whether the settings of the log's topics in Kafka endanger their records. While they do, the job
+/// fails, and so appears as held up among the status's warnings.
 @NodeActor struct TopicCheck: Job {
     nonisolated static let job: String = "topic check"
 
@@ -18,7 +19,7 @@ internal import Log
         }
         let found: [String]
         do { found = try await context.stored?.dangers(to: read) ?? [] } catch {
-            // The status tells of an outage anyway.
+            // The status already reports an outage of the log.
             return .after(.seconds(10))
         }
         guard found.isEmpty else { throw CoordinationError(.refused, found.joined(separator: ". Also ")) }
@@ -29,7 +30,7 @@ internal import Log
 extension NodeRuntime {
     package var topicsAreUnsafe: Bool { context.jobs.problem(of: TopicCheck.job, "") != nil }
 
-    /// nil if the log has made the topic, or adopted it.
+    /// Why Dataprism must not delete the topic's records, or nil if the log has created or adopted the topic.
     package func reasonToKeep(topic: String) async -> String? {
         do { try await context.checkOwnership(of: topic) } catch { return error.code == .refused ? error.message : nil }
         return nil
@@ -37,7 +38,8 @@ extension NodeRuntime {
 
     package func adopt(topic: String) async throws(CoordinationError) {
         do throws(LogError) {
-            // Adopting must not hide that the topic is another one than the tables have read.
+            // Reading the bounds fails if the topic is no longer the one that the tables have read. Adopting must not
+            // hide that.
             if control.state.topics[topic] != nil { _ = try await context.log.bounds([TopicPartition(topic, 0)]) }
             try await context.stored?.adopt(topic: topic)
         } catch {
