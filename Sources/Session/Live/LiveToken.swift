@@ -23,9 +23,7 @@ struct LiveToken: Sendable {
 
     /// nil if no node has written this text.
     init?(_ text: String) {
-        // In the first format, `~` is part of the frontier.
-        let fields: [Substring] =
-            text.hasPrefix("s1.") ? [text[...]] : text.split(separator: "~", omittingEmptySubsequences: false)
+        let fields = text.split(separator: "~", omittingEmptySubsequences: false)
         let isOfRelation: Bool = text.hasPrefix("s")
         let words: [Substring] = fields[0].split(separator: isOfRelation ? "." : "-", omittingEmptySubsequences: false)
         guard isOfRelation ? words.count >= 5 : words.count == 2, let number = Int64(words[isOfRelation ? 1 : 0]),
