@@ -109,7 +109,10 @@ package final class MemoryBudget: Sendable {
 
     /// Why something that needs so many bytes has no room.
     package func refusal(_ what: String, _ bytes: Int) -> String {
-        "\(what) needs \(bytes >> 20) MiB, and queries, answers and buffers may hold \(others >> 20) MiB together"
+        let limit = "the \(others >> 20) MiB that this node's queries, answers and buffers may hold together"
+        guard bytes <= others else { return "\(what) needs more than \(limit)" }
+        // The refused bytes alone would fit. Their owner may hold other shares too, such as the rows that a query has read.
+        return "\(what) needs more memory than is left of \(limit)"
     }
 
     /// The error of a query that needs so many bytes.
