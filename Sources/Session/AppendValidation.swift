@@ -199,7 +199,7 @@ package enum Remedy {
         case "skew":
             "Event times are read as UTC. Send them in UTC, or send them with their offset to a timestamptz column. To accept them as they are, raise the table's skew = '…'."
         case "late":
-            "To accept such records, raise the table's lateness = '…', or give the table a primary key. Senders that are each in order can name themselves: push with ?origin=NAME."
+            "To accept such records, raise the table's lateness = '…', or give the table a primary key. If several senders each send their records in order, let each push with ?origin=NAME."
         case "too_large": "Send smaller records."
         default: "Correct the record and send it again, or create the table with columns and options that fit it."
         }

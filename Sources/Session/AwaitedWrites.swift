@@ -128,8 +128,8 @@ extension SessionBackend {
                 hint: "Put the name of its connection before it, as in \(names.first ?? "shop")=POSITION.")
         case .noEpoch:
             return SessionError(
-                .node(.timeout), .queryCanceled, "no epoch has covered the awaited writes within \(time)",
-                hint: "The views are behind, or a token is of another cluster. Try again, or raise wait_timeout.")
+                .node(.timeout), .queryCanceled, "the views have not caught up with the awaited writes within \(time)",
+                hint: "The views are behind, or a token comes from another cluster. Try again, or raise wait_timeout.")
         case .source(let table, let obstacle):
             let source = mayKnow(table) ? "the source \"\(catalog.name(of: table))\"" : "a source of the query"
             let (state, hint) = Self.words(for: obstacle.kind)

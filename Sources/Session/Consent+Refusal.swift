@@ -13,7 +13,7 @@ extension Consent {
         }
         let hint: String =
             blocked.gentlerIDs.map { "To keep the rows, \(run($0)) To lose them, accept \(ids) instead." }
-            ?? "If that is meant, \(run(ids))"
+            ?? "If you intend these effects, \(run(ids))"
         throw SessionError.refusal(
             Self.refusalStart + blocked.map(\.text).joined(separator: "; "),
             hint: isOfStatement ? hint : blocked.consentHint)

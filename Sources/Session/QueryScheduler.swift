@@ -261,7 +261,7 @@ package final class RunningQuery: Sendable {
 
     private func exceedsLimit(_ bytes: Int) -> QueryError? {
         share?.set(bytes).map {
-            QueryError(code: .outOfMemory, message: "\($0), and this one needs \(bytes); read fewer rows")
+            QueryError(code: .outOfMemory, message: "\($0), and this query needs \(bytes) bytes; read fewer rows")
         }
     }
 

@@ -12,7 +12,7 @@ extension SQLSession {
         where transaction?.work.topics[table.topic] != nil {
             throw SessionError(
                 .statement, .objectNotInPrerequisiteState,
-                "cannot alter table \"\(catalog.name(of: table.id))\" so, because this transaction has written rows to it",
+                "cannot alter table \"\(catalog.name(of: table.id))\" in this way, because this transaction has written rows to it",
                 hint: "COMMIT first.")
         }
         if let work: TransactionWork = transaction?.work {

@@ -46,7 +46,8 @@ extension SQLSession {
             return [try await execute(bound, catalog)]
         }
         throw SessionError(
-            CoordinationError(.conflict, "other changes came first \(Self.conflictsMax) times in a row; try again"))
+            CoordinationError(
+                .conflict, "other changes of definitions came first \(Self.conflictsMax) times in a row; try again"))
     }
 
     /// Refuses a change with harmful effects that neither its statements nor `SET accept` name.

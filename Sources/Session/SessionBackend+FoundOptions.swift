@@ -67,6 +67,6 @@ extension SessionBackend {
                 + "dataprism.tasks will show it"
         }
         return "\"\(relation.name)\" reads the keys of its topic with key_format = '\(found)'. "
-            + "If they are written otherwise, create it with that option"
+            + "If the keys have another format, create it with that option"
     }
 }

@@ -85,7 +85,7 @@ struct OrderSource: CustomStatement {
                 await status.map { $0.state == .paused || $0.state == .stopped } != false
             }
             guard hasEnded else { return "some tasks of \"\(source.name)\" have not ended yet" }
-            return others.map { "these tables share its position, and wait too: \($0)" }
+            return others.map { "these tables share the source's position, and wait too: \($0)" }
         }
 
         func resume() async throws -> String? {

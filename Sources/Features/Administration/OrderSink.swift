@@ -89,7 +89,7 @@ struct OrderSink: CustomStatement {
         guard let before: ConnectorStatus = await status(of: sink, context), let place: String = before.refusedAt else {
             throw SessionError(
                 .execution, .objectNotInPrerequisiteState, "sink \"\(sink.name)\" does not wait at a refused row",
-                hint: "dataprism status shows what it does.")
+                hint: "dataprism status shows what the sink is doing.")
         }
         try await order(sink, context) { $0.skipped = place }
         let hasPassed: Bool = await context.services.statusWatch().wait(

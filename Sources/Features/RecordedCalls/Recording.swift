@@ -137,7 +137,7 @@ struct Recording: Sendable {
 
     var spent: CallFailure {
         CallFailure(
-            .outage, "today's \(dailyCalls ?? 0) calls are used up; raise daily_calls, or wait for midnight of UTC")
+            .outage, "today's \(dailyCalls ?? 0) calls are used up; raise daily_calls, or wait until midnight UTC")
     }
 
     /// Whether the table has an answer, at the epoch that queries see.

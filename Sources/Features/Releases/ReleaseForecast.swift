@@ -88,7 +88,8 @@ extension Releaser {
         }
         for other in catalog.rivals(of: plan.release) where other.state == .staged {
             forecast.notes.append(
-                SessionError.busy(with: .release(other)).message + ". The first of both that switches ends the other")
+                SessionError.busy(with: .release(other)).message
+                    + ". When one of the two releases is switched, the other must be staged again")
         }
         forecast.notes += catalog.undoNotes(of: plan.release)
         var meter: BuildMeter? = measuring ? await BuildMeter(plan, catalog, services) : nil

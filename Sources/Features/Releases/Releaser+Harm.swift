@@ -87,7 +87,7 @@ extension Releaser {
         let replaced: Int64 = getsCopies ? 0 : try await replacedRecords(of: change)
         guard lost > 0 else {
             let text: String =
-                "\"\(change.name)\" gets another newest_by, so up to \(replaced) of its rows become other versions"
+                "\"\(change.name)\" gets another newest_by, so up to \(replaced) of its rows are replaced by other records with the same key"
             return replaced == 0 ? [] : [ReleaseEffect(id, text, .blocked)]
         }
         // A refused record replaces no row, so the one before it with the same key would be the row again.

@@ -56,7 +56,7 @@ extension Releaser {
         }
         let need: String =
             ofVersions.contains(reader)
-            ? "the former versions of its rows" : "the places or the append times of its records"
+            ? "the former versions of its rows" : "the offsets or the append times of its records"
         return SessionError.refusal(
             "the primary key of \"\(change.name)\" cannot change, because its rows would have to be copied, and \"\(catalog.name(of: reader))\" depends on \(need)",
             hint:

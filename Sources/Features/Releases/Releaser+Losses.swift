@@ -69,7 +69,7 @@ extension Catalog {
             let losses: [String] = (other.terms?.accepted ?? []).filter(ReleaseEffect.namesLoss)
             guard !losses.isEmpty, undoableLosses(of: other).isEmpty else { return nil }
             return
-                "this ends the old versions of release \(other.number), so its loss (\(losses.joined(separator: ", "))) can no longer be rolled back"
+                "this change drops the old versions of release \(other.number), so its loss (\(losses.joined(separator: ", "))) can no longer be rolled back"
         }
     }
 }
@@ -215,7 +215,7 @@ private struct LossCounter {
         }
         if hasHidden { parts.append("an unknown number from relations that you may not read") }
         guard !parts.isEmpty else { return nil }
-        return "Rows that go: " + parts.joined(separator: ", ")
+        return "Rows that would be lost: " + parts.joined(separator: ", ")
             + (hasBounds && !isBuilt ? ". A staged release gives the exact numbers" : "")
     }
 
@@ -280,7 +280,7 @@ private struct LossCounter {
     /// A retention deletes records. Only a table without a key has no other rows than those.
     private func expiringRows(of table: Relation, _ member: Release.Member) async throws(SessionError) -> String? {
         let others: String =
-            "No row goes from a view or a target, but these can then no longer be computed from all records"
+            "Views and the targets of sinks keep their rows, but can then no longer be computed again from all records"
         guard table.key.isEmpty else { return "The table keeps its rows. \(others)" }
         var next: TableSchema? = (isRollback ? member.old : member.new)?.id.flatMap { (planned ?? catalog)[$0]?.schema }
         for option in member.options ?? [] { next?.options[option.name] = isRollback ? option.old : option.new }
@@ -289,6 +289,7 @@ private struct LossCounter {
         let query: String = "SELECT count(*) FROM \(SQLText.typed(table)) WHERE _append_time < \(limit)"
         guard case .atMost(let old) = try await bound(query), case .atMost(let all) = try await bound(onRowsOf: table)
         else { return others }
-        return "Rows that are older than that now, and go: \(old) of \(all) from \"\(table.name)\". \(others)"
+        return
+            "Rows that are already older than that, and would be deleted: \(old) of \(all) from \"\(table.name)\". \(others)"
     }
 }

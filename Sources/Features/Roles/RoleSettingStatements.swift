@@ -142,7 +142,7 @@ private struct SettingChange: Sendable {
         guard user != Access.everybody, user != Access.admin else {
             throw SessionError(
                 .statement, .reservedName,
-                "parameter \"role\" cannot be set for all roles or for \"admin\", who must always be able to fix others",
+                "parameter \"role\" cannot be set for all roles or for \"admin\", who must always be able to repair the settings of other roles",
                 hint: "Set it for each user.")
         }
         guard role != Access.everybody, try context.policy.access[role: role] != nil else {

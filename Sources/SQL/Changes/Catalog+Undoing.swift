@@ -46,8 +46,9 @@ extension Catalog {
         let list: String = names.map { "\"\($0)\"" }.joined(separator: ", ")
         return ReleaseEffect(
             "release:\(number)",
-            "release \(number) can no longer be rolled back, so what it has taken from \(list) is gone for good. "
-                + "ROLLBACK RELEASE \(number) brings that back now, and FINISH RELEASE \(number) gives it up", .blocked)
+            "release \(number) can no longer be rolled back, so the data that it has removed from \(list) is gone for good. "
+                + "ROLLBACK RELEASE \(number) brings the data back now, and FINISH RELEASE \(number) gives it up",
+            .blocked)
     }
 
     /// Whether the other version of a release is missing only until its workflow takes the next steps.

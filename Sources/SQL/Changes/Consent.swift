@@ -84,7 +84,7 @@ extension [ReleaseEffect] {
                 gentlerIDs.map {
                     "To keep the rows, stage or apply it with --accept '\($0)'. To lose them, add --accept '\(ids)'"
                 }
-                ?? "If that is meant, add --accept '\(ids)'"
+                ?? "If you intend these effects, add --accept '\(ids)'"
             return
                 "\(way). In SQL, add WITH (accept = '…') to the statement. In project.yaml, the option is accept too, and an id counts for only one release."
         }

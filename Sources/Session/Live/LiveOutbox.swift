@@ -209,7 +209,7 @@ final class LiveOutbox: Sendable {
                 slow.append((item, changes.refusal(of: "what waits for it").message))
             } else if changes.byteCount - (item.firstBytes ?? 0) > item.budget {
                 slow.append(
-                    (item, "\(changes.byteCount) bytes of changes wait for it, and its budget is \(item.budget)"))
+                    (item, "\(changes.byteCount) bytes of changes wait for it, and its budget is \(item.budget) bytes"))
             }
             return slow.last?.item.serial == item.serial
         }

@@ -62,7 +62,7 @@ extension LiveQueries {
             let reason: String =
                 hasSameColumns
                 ? "your rows have changed since that token, and this node no longer knows how"
-                : "that token is of rows with other columns than this subscription has now"
+                : "that token was given for rows with other columns than this subscription has now"
             throw SessionError(
                 .execution, .snapshotTooOld,
                 mayReadPast ? reason : "this token was not given to you, and you may not read former rows",

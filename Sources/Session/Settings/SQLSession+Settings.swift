@@ -143,7 +143,9 @@ extension SessionSettings {
             guard name.dropFirst().dropLast().contains(".") else {
                 throw SessionError(
                     .statement, .undefinedObject, "unrecognized configuration parameter \"\(name.prefix(200))\"",
-                    hint: "SHOW ALL lists the parameters. The name of one of your own has a point, as in app.tenant.")
+                    hint:
+                        "SHOW ALL lists the parameters. The name of a custom parameter must contain a dot, as in app.tenant."
+                )
             }
             // Policies that were written for PostgREST also trust the settings `request.jwt.claim.…`.
             let key: String = name.lowercased()

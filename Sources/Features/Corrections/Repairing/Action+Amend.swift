@@ -86,8 +86,8 @@ extension Action.Context {
 
     private func built(by plan: SlicePlan, _ catalog: Catalog) -> [String] {
         let lists: [(String, [RelationID])] = [
-            ("Built again in the changed keys", plan.narrowed),
-            ("Built again whole", plan.whole.filter { catalog[$0]?.kind != .sink }),
+            ("Built again only for the changed keys", plan.narrowed),
+            ("Built again completely", plan.whole.filter { catalog[$0]?.kind != .sink }),
             ("Sinks that get the difference", plan.whole.filter { catalog[$0]?.kind == .sink }),
         ]
         return lists.compactMap { title, ids in
@@ -137,7 +137,7 @@ extension Action.Context {
         guard accepted || losing.isEmpty else {
             throw SessionError(
                 .statement, .objectNotInPrerequisiteState,
-                "\(catalog.limited(to: rights).names(of: losing).joined(separator: ", ")) would be built again, and lose what came of records that were deleted",
+                "\(catalog.limited(to: rights).names(of: losing).joined(separator: ", ")) would be built again, and would lose the results that came from records that were deleted",
                 hint:
                     "SET accept_loss = on allows that for an amendment, and ACCEPT LOSS for an erasure. A replay of a later range of time needs no such records."
             )

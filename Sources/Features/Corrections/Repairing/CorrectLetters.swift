@@ -153,7 +153,7 @@ private struct Letters {
         }
         if kind == .retry, admitted.count < open.count {
             notices.append(
-                "\(open.count - admitted.count) stay open, because the table cannot read them. CORRECT or DISMISS these."
+                "\(open.count - admitted.count) stay open, because the table cannot read them. CORRECT or DISMISS these dead letters."
             )
         }
         return (admitted.count, notices.isEmpty ? nil : notices.joined(separator: " "))

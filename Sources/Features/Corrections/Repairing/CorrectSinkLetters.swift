@@ -19,7 +19,7 @@ extension LetterOrder {
                 "the dead letters of \"\(relation.name)\" are errors of its query, so \(tag) cannot close them",
                 at: table.location,
                 hint:
-                    "Each goes with its cause. UPDATE or DELETE the row in its table, or fix the query with CREATE OR REPLACE."
+                    "Such a dead letter disappears when its cause does. UPDATE or DELETE the row in its table, or fix the query with CREATE OR REPLACE."
                     + relation.dependencies.compactMap { binder.catalog[$0] }.filter { $0.recorded != nil }.map {
                         " To repeat failed calls: DELETE FROM \($0.name) WHERE error IS NOT NULL."
                     }.joined()
@@ -41,7 +41,7 @@ extension LetterOrder {
             }
             var notices: [String] = []
             if !chosen.isSubset(of: named.flatMap { Self.texts($0.texts) }) {
-                notices.append("Errors of the sink's query stay open. Each goes with its cause.")
+                notices.append("Errors of the sink's query stay open. Each disappears when its cause does.")
             }
             guard kind == .retry else {
                 try await services.order(.dismissed, for: named, of: sink)
@@ -51,7 +51,7 @@ extension LetterOrder {
             let new: [SinkLetter] = fit.filter { !$0.isWanted }
             try await services.order(.wanted, for: new, of: sink)
             if try await !Self.areSent(Set(fit.map(\.key)), by: sink, services) {
-                notices.append("They go out with the sink's next batch.")
+                notices.append("The sink writes these rows with its next batch.")
             }
             if fit.count < named.count {
                 notices.append(

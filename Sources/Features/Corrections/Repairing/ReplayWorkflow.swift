@@ -33,7 +33,7 @@ struct ReplayWorkflow: Workflow {
             }
             var ended: ReplayRecord = record
             ended.state = .discarded
-            ended.head.note = "it was cut off before it began; run it again"
+            ended.head.note = "the replay was cut off before it began; run it again"
             try await services.change([.job(.replay(ended))], after: version)
         } catch { throw SessionError(any: error) }
         return .on(.catalog)

@@ -18,7 +18,9 @@ struct Following {
         guard error.isFinal, error.code != .insufficientPrivilege else { throw error }
         waiting += changes
         let reason: String = error.message.hasSuffix(".") ? String(error.message.dropLast()) : error.message
-        obstacles.append("It cannot follow that: \(reason). Release a version that fits")
+        obstacles.append(
+            "The source cannot follow this change: \(reason). Release a version of the source and its views that fits the change"
+        )
     }
 
     /// For the user. nil if nothing waits.
@@ -34,7 +36,7 @@ struct Following {
         parts +=
             effects.map(\.text).filter { !$0.isEmpty && !$0.hasPrefix(own + " has ") && told.insert($0).inserted }
             .prefix(5).map {
-                "Then " + $0
+                "If the source follows this change, " + $0
             }
             + Set(obstacles).sorted().prefix(2)
         return (parts + advice(for: table)).joined(separator: ". ")
@@ -57,10 +59,10 @@ struct Following {
             let all: String = (effects.filter { $0.verdict == .accepted }.map(\.id) + [blocked]).joined(separator: ",")
             let start: String =
                 "To keep the rows, and apply the change only to later records, run \(source) ACCEPT \(SQLText.literal(all))"
-            return [start] + sentences + ["The last choice is the effects \(ids), which lose rows"]
+            return [start] + sentences + ["As a last resort, you can accept the effects \(ids), which lose rows"]
         }
         if added.count == waiting.count, effects.contains(where: \.isLoss) {
-            return sentences + ["That loses nothing, unlike the effects \(ids)"]
+            return sentences + ["Declining loses no rows, whereas accepting the effects \(ids) does"]
         }
         return sentences + ["To accept that, run \(source) ACCEPT \(SQLText.literal(ids))"]
     }

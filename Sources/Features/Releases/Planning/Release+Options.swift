@@ -24,7 +24,7 @@ extension Release {
                     setting: values, before: others)
             } catch {
                 var failure: SQLError = error
-                failure.message = "\"\(relation.name)\" cannot be changed so: \(error.message)"
+                failure.message = "\"\(relation.name)\" cannot be changed in this way: \(error.message)"
                 throw failure
             }
             for operation in operations { catalog.apply(operation) }

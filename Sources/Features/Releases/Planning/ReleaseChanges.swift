@@ -187,7 +187,9 @@ struct ReleaseChanges {
                 throw SQLError(
                     code: .duplicateObject,
                     message: "another \(own.name) was released from another folder, with other relations: \(some)",
-                    hint: "Give this one another name in project.yaml. To replace that one, apply with --force.")
+                    hint:
+                        "Give this project another name in project.yaml. To replace the other project, apply with --force."
+                )
             }
             notes.append("another \(own.name) was released before. Its relations are left alone, such as \(some)")
         }
@@ -358,8 +360,8 @@ struct ReleaseChanges {
                     throw SQLError(
                         code: .dependentObjectsStillExist,
                         message:
-                            "cannot drop \"\(catalog.name(of: gone))\" because \"\(catalog.name(of: old.id))\" reads it, which the file never had",
-                        hint: "Drop that first, or put it into the file.")
+                            "cannot drop \"\(catalog.name(of: gone))\" because \"\(catalog.name(of: old.id))\" reads it, and is not defined in this file",
+                        hint: "Drop \"\(catalog.name(of: old.id))\" first, or put it into the file.")
                 }
                 var statement: ReleaseDraft.Statement = ReleaseDraft.Statement(old.statementForRelease(in: named))
                 statement.searchPath = old.function?.searchPath

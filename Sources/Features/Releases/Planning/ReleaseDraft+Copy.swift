@@ -14,7 +14,7 @@ extension ReleaseDraft {
             catalog.relations(in: schema).isEmpty || catalog.releases.files.contains(where: { $0.name == name.stored })
         else {
             throw SQLError(
-                code: .duplicateSchema, message: "schema \"\(schema)\" is in use, and is no copy",
+                code: .duplicateSchema, message: "schema \"\(schema)\" is in use, and is no copy of the project",
                 hint: "Choose a new name, such as dev_ada.")
         }
         var plain = ReleaseDraft(source: source, tag: tag)
@@ -47,7 +47,7 @@ extension ReleaseDraft {
             else {
                 throw given.error(
                     .featureNotSupported,
-                    "a copy reads the project's tables and sources, and \"\(header.name.text)\" differs; release that first"
+                    "a copy reads the project's tables and sources, and \"\(header.name.text)\" differs from its released definition; release that first"
                 )
             }
             guard all.count(where: { $0.header.name.name == header.name.name }) == 1 else {

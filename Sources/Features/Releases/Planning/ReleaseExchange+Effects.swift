@@ -6,13 +6,14 @@ extension Release {
     package func lostHistory(in catalog: Catalog) -> [ReleaseEffect] {
         losses(in: catalog).map { name in
             let id: String = "history:\(name)"
-            let loss: String = "it loses what came of records that were deleted"
-            var effect = ReleaseEffect(id, "\"\(name)\" cannot be computed again, so \(loss)", .blocked)
+            let loss: String = "it would lose the part of its result that came from the deleted records"
+            let cause = "cannot be computed again in full, because older records of its tables were deleted"
+            var effect = ReleaseEffect(id, "\"\(name)\" \(cause), so \(loss)", .blocked)
             switch terms?.accepted.contains(id) == true ? nil : catalog.startOffer(for: self, member: name) {
             case .possible(let ids, let notes):
                 let offer: String =
                     "Accept \(ids.joined(separator: ",")) to keep its rows, and to apply the change only to later records."
-                effect.text = (["\"\(name)\" cannot be computed again.", offer] + notes + ["With \(id), \(loss)"])
+                effect.text = (["\"\(name)\" \(cause).", offer] + notes + ["If you accept \(id) instead, \(loss)"])
                     .joined(separator: " ")
                 effect.alternatives = ids
             case .impossible(let reason):
@@ -52,7 +53,9 @@ extension ReleaseExchange {
         for (member, from, to) in versions {
             switch (from, to) {
             case (let from?, _) where member.change == .follows && !isSeen(from.id):
-                effects.append(ReleaseEffect("rebuild:(hidden)", "a relation that you may not see follows"))
+                effects.append(
+                    ReleaseEffect(
+                        "rebuild:(hidden)", "a relation that you may not see is rebuilt, because its input changes"))
             case (let from?, let to?):
                 effects += changes(member.change, from, to) + changes(inPlace: member.options, from, to)
             case (let from?, nil): effects.append(drop(of: from))
@@ -66,7 +69,8 @@ extension ReleaseExchange {
                 .joined(separator: ", ")
             effects.append(
                 ReleaseEffect(
-                    "connection:\(name)", "connection \"\(name)\" gets other options (\(options)), for all that use it",
+                    "connection:\(name)",
+                    "connection \"\(name)\" gets other options (\(options)), which apply to everything that uses the connection",
                     toNew ? .blocked : .harmless))
         }
         if toNew { effects += release.lostHistory(in: catalog) }
@@ -75,7 +79,7 @@ extension ReleaseExchange {
             guard let own = PluginSignature(key: key) else { continue }
             effects.append(
                 ReleaseEffect(
-                    "plugin:\(own.name)", "\(own.title) is withdrawn: queries and new views call the earlier one"))
+                    "plugin:\(own.name)", "\(own.title) is withdrawn: queries and new views call its earlier version"))
         }
         for (alert, reason) in catalog.alerts(brokenSince: before) where isSeen(alert.id) {
             effects.append(ReleaseEffect("alert:\(alert.name)", "\(alert.title) would fail: \(reason)", .blocked))
@@ -114,7 +118,7 @@ extension ReleaseExchange {
             old.schema?.amendments?.contains(where: { $0.kind == .copy && $0.topic == topic }) == true
         else { return nil }
         return ReleaseEffect(
-            "drop:\(old.name)", "\(old.title) loses all that was written since it got its key", .blocked)
+            "drop:\(old.name)", "\(old.title) loses all that was written to it since it got its primary key", .blocked)
     }
 
     private func drop(of old: Relation) -> ReleaseEffect {
@@ -143,7 +147,7 @@ extension ReleaseExchange {
         }
         return ReleaseEffect(
             "sink:\(new.name)",
-            "\(new.title) was dropped, so it writes all rows to \(target) again, and misses the deletions since; empty that first",
+            "\(new.title) was dropped, so it writes all rows to \(target) again, and does not delete the rows that were deleted meanwhile; empty the target first",
             .blocked)
     }
 
@@ -165,10 +169,11 @@ extension ReleaseExchange {
         }
         if old.name != new.name { rename(old.title, old.name, to: new.name, moving: old.schema == nil ? nil : "rows") }
         guard change != .renamed else { return effects }
+        let cause = change == .follows ? ", because its input changes" : ""
         effects.append(
             change == .changed
                 ? ReleaseEffect("change:\(new.name)", "\(new.title) is changed")
-                : ReleaseEffect("rebuild:\(new.name)", "\(new.title) follows"))
+                : ReleaseEffect("rebuild:\(new.name)", "\(new.title) is rebuilt\(cause)"))
         if toNew, let start: ReleaseEffect = new.startEffect(of: release) { effects.append(start) }
         if let target: String = catalog.target(of: new) {
             let more: [String] = new.columns.map(\.name).filter { name in !old.columns.contains { $0.name == name } }
@@ -240,7 +245,7 @@ extension ColumnSchema {
                 && [.smallint, .integer, .bigint, .numeric].contains(type)
         guard isExact else { return "is read as \(typeName), so its values may change" }
         return type != old.type || defaultValue == old.defaultValue
-            ? nil : "has another default, also for earlier records without it"
+            ? nil : "has another default, which also applies to earlier records that lack the column"
     }
 }
 

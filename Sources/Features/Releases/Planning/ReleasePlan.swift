@@ -269,7 +269,7 @@ package struct ReleasePlan: Sendable {
         }
         own.keepsPlugins = statement.position == nil || isSame
         draft.prepare?(old, &own)
-        let subject: String = "\"\(item.name.text)\" \(isSame ? "cannot follow" : "cannot be changed so")"
+        let subject: String = "\"\(item.name.text)\" \(isSame ? "cannot follow" : "cannot be changed in this way")"
         let style: TextStyle? = statement.style ?? old?.definitionStyle(in: before)
         func bind(_ catalog: Catalog) throws(SQLError) -> Deployment {
             guard case .create(let new, _) = try statement.bind(catalog, connectors, style: style, subject: subject)
