@@ -12,7 +12,7 @@ package import Log
 /// changes, and a reader needs about twice the size of the frontier. Offsets that do not fit into one record go into
 /// chunks before it, in the same append.
 ///
-/// Records of version 1, which earlier releases wrote, are always whole.
+/// Records of version 1 are always whole.
 package struct EpochLog: Sendable {
     /// The newest valid epoch, and the one before it.
     package private(set) var last: EpochRecord?

@@ -7,9 +7,9 @@ internal import Logging
 /// Builds what administrators see of a running system: the status of the pipeline, the cluster and the connectors, and
 /// the measurements.
 ///
-/// ``NodeRuntime`` forwards such requests here. A report reads the state of the other components and changes none of
-/// it. Any node can answer: it asks the driver or all nodes, with short time limits, and reports what it knows if they
-/// do not answer. The status is needed most when something is broken.
+/// ``NodeRuntime`` forwards such requests here, and each report is put together from the state of the other components.
+/// Any node can answer: it asks the driver or all nodes, with short time limits, and mostly reports what it knows
+/// itself if they do not answer, because the status is needed most when something is broken.
 ///
 /// On the driver, a job also samples the workers' counters into ``Gauges``. The extensions of this type each cover one
 /// kind of report.
