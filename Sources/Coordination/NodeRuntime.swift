@@ -49,7 +49,7 @@ package import Logging
     let generations: Generations
     let reports: Reports
 
-    /// What this node may keep in memory.
+    /// The limits for this node's memory.
     package nonisolated var memory: MemoryBudget { context.configuration.memory }
 
     /// Topic names with this prefix are reserved for Dataprism's own topics.
@@ -218,7 +218,7 @@ package import Logging
         }
     }
 
-    /// Whether the command that runs this node has still to deploy its pipeline.
+    /// Whether the command that runs this node has yet to deploy its pipeline.
     package var awaitsPipeline: Bool { served.awaitsPipeline }
 
     package func awaitPipeline(_ isAwaited: Bool) { served.awaitsPipeline = isAwaited }
@@ -286,7 +286,8 @@ package import Logging
     /// Whether a query could get its rows now. See ``Served/findsRows``.
     package var findsRows: Bool { served.findsRows }
 
-    /// The epoch of the snapshot from which this node can take over for another one without asking the bucket for state.
+    /// The epoch of the snapshot that this node has downloaded in advance. From it, the node can take over for another
+    /// node without asking the bucket for state.
     package var snapshotAhead: Epoch? { snapshots.store?.epochAhead }
 
     /// Why clients should ask another node, or nil if this node takes their requests. A node still takes requests while
@@ -487,10 +488,12 @@ package import Logging
     package func workerLines() async -> [WorkerLine] { await reports.workerLines() }
     package func connectorLines() async -> [ConnectorLine] { await reports.connectorLines() }
     package func epochLines() async -> [EpochLine] { await reports.epochLines() }
+    /// Returns how far the committed epoch is behind in each partition.
+    ///
     /// - Throws: `notReady` if the node that drives the epochs does not answer.
     package func lagLines() async throws(CoordinationError) -> [LagLine] { try await reports.lagLines() }
 
-    /// Appends an operator's request and reads it back. Returns false if there was nothing to do.
+    /// Records an administrator's request in the control log. Returns false if there was nothing to do.
     ///
     /// - Throws: ``CoordinationError``: `refused` with the reason if the request is not possible, or `conflict` if it
     ///   was not accepted.

@@ -20,8 +20,10 @@ package struct StartCheck: Sendable {
         ]
     }
 
-    /// - Parameter earlier: a check of the same log. Its control records are not folded again.
-    /// - Throws: why no node starts on this log, whatever snapshots it has.
+    /// Reads the control state, the last epoch and the sinks' records from the outline of a log.
+    ///
+    /// - Parameter earlier: an earlier check of the same log, whose control records need not be applied again.
+    /// - Throws: if no node could start on this log, whatever snapshots it has.
     package init(_ outline: LogOutline, connectors: ConnectorRegistry, after earlier: StartCheck? = nil)
         throws(CoordinationError)
     {

@@ -169,7 +169,7 @@ internal import Logging
 
     // MARK: Reading
 
-    /// Folds the new records.
+    /// Reads the log up to its end, and applies the new records to ``state``.
     func readOn() async throws(CoordinationError) {
         while true {
             try checkCatalog()

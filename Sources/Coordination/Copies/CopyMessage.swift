@@ -60,7 +60,7 @@ enum CopyMessage {
         return bytes
     }
 
-    /// nil if the bytes are another message.
+    /// Decodes a message, or returns nil if the bytes are not about copies.
     init?(_ bytes: [UInt8]) throws(CoordinationError) {
         guard bytes.first == Self.mark else { return nil }
         var reader = ByteCursor<[UInt8], DeltaCodecError>(bytes, at: 1)

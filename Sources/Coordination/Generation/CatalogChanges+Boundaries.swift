@@ -15,10 +15,11 @@ private enum CurrentChange {
 /// Dataprism can make its own pushes and statements wait, but not a source or another Kafka producer. So the driver
 /// stops reading such topics until the change has taken effect. See ``InputHolds``.
 extension CatalogChanges {
-    /// By partition, the offset below which the version that serves has judged the records of a topic. No epoch shows
-    /// later records in that version, if the caller of the change holds the table's pushes and statements back.
+    /// Returns, by partition, the offset below which the serving version has validated a topic's records. No epoch
+    /// shows later records in that version, provided that the caller of the change holds back the table's pushes and
+    /// statements.
     ///
-    /// Call it only while a change is decided.
+    /// Call this only while a change is being decided.
     ///
     /// - Parameter alwaysHolding: whether no epoch may read beyond the boundary even if a push is not held back.
     func boundary(of name: String, alwaysHolding: Bool = false) async throws(CoordinationError) -> [Int: Int64] {

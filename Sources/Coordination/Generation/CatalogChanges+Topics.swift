@@ -4,7 +4,9 @@ internal import Log
 
 /// Checks that a topic which already exists can guarantee what a table declares, such as its constraints.
 extension CatalogChanges {
-    /// - Parameter isTrial: whether the change is only planned, so that the log must note nothing.
+    /// Throws `refused` if the topic of a new or altered table cannot guarantee what the table declares.
+    ///
+    /// - Parameter isTrial: whether the change is only planned, so that nothing may be written to the log.
     func checkTopics(for operations: [CatalogOperation], isTrial: Bool = false) async throws(CoordinationError) {
         let new: [Deployment] = operations.deployments.filter {
             guard let table: TableSchema = $0.relation.schema else { return false }

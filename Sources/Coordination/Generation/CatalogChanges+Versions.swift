@@ -4,7 +4,7 @@ internal import Dataflow
 internal import Log
 internal import Logging
 
-/// What new versions of relations need before their change is decided.
+/// Prepares a change that creates new versions of relations, before the change is decided.
 extension CatalogChanges {
     /// Makes the snapshots through which new versions of relations inherit state that the log can no longer rebuild.
     /// One snapshot is needed before the new version is built, and one before the old version is dropped.

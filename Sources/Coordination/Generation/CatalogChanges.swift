@@ -91,7 +91,7 @@ internal import Log
             // The size is checked here, because the error of a call that is too large would not say what to do.
             _ = try ControlCodec.encode(checking: .change(record(of: change)))
             do throws(CoordinationError) { try await checkReads(driver, record(of: change)) } catch {
-                // The driver does not answer, and has not got the change. Another node is about to take its place.
+                // The driver does not answer, and has not received the change. Another node is about to take its place.
                 guard error.code == .notReady, .now < end,
                     await EventWatch(.epochs, context).next(within: .milliseconds(100))
                 else { throw error }

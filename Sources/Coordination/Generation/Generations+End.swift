@@ -2,7 +2,7 @@ internal import Actors
 internal import Cluster
 internal import Logging
 
-/// Explains to operators why a generation ended.
+/// Explains to administrators why a generation ended.
 extension Generations {
     func noteClosing(with name: NodeName) {
         let now = context.now

@@ -3,7 +3,8 @@ internal import Cluster
 internal import Dataflow
 internal import Log
 
-/// A node's *part* in one generation: its workers, their edges to other nodes, and whether the node drives the epochs.
+/// A node's share of one generation: its workers, their connections to other nodes, and whether the node drives the
+/// epochs. ``Generations`` creates a new part for each generation.
 struct Part: Sendable {
     let placement: Placement
     /// This node's workers.

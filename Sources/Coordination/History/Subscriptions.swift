@@ -80,7 +80,8 @@ extension NodeRuntime {
         return found
     }
 
-    /// Those of these materialized views that lack rows at an epoch, because rows have failed in them or on their way there.
+    /// Returns the materialized views among `views` that lack rows at an epoch, because rows have failed in them or on
+    /// their way there.
     package func viewsLackingRows(among views: [RelationID], at pin: PinnedEpoch) async throws(CoordinationError)
         -> [RelationID]
     {

@@ -12,7 +12,7 @@ package struct CoveredPositions: Hashable, Sendable {
         var tables: [RelationID]
     }
 
-    /// In order of their names. A source is left out while its position is not known.
+    /// The positions, ordered by name. A source is left out while its position is not known.
     package var entries: [Entry] = []
 
     package init() {}

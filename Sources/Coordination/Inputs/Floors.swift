@@ -14,9 +14,11 @@ struct Floor: Hashable {
     var time: Int64
     var partitions: [Int]
 
+    /// Chooses the floor that is due, or returns nil if none is.
+    ///
     /// - Parameter partitions: what was read of each partition of a table.
-    /// - Parameter passesIdle: whether records have come for a whole `idle_timeout` since the last such floor.
-    /// - Returns: nil if none is due.
+    /// - Parameter passesIdle: whether records have come for a whole `idle_timeout` since the last floor that passed
+    ///   idle origins.
     init?(_ partitions: [Origins], passesIdle: Bool) {
         if passesIdle {
             // Every other origin that is not idle has a recent record, so it has got at least that far.

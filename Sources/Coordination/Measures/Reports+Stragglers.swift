@@ -9,7 +9,7 @@ extension Measures {
     package struct Straggler: Sendable, Hashable, Codable {
         /// A description such as `the file "a.log"`.
         package var name: String
-        /// Its highest event time. nil if it has had no record.
+        /// The input's highest event time, or nil if it has had no record.
         package var time: Int64?
         /// The highest event time of the whole table.
         package var newest: Int64

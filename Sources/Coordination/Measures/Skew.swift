@@ -67,6 +67,8 @@ extension Measures.Capacity {
     /// Workers, memory and disks should be used up to this share, so that there is room for peaks.
     private static let target: Double = 0.7
 
+    /// Estimates the nodes that the pipeline needs. Returns nil if there are no workers.
+    ///
     /// - Parameter work: the CPUs that operators keep busy.
     /// - Parameter arrival: how many times as many records come as are processed.
     /// - Parameter pressure: how many times as many records as now must be processed, to keep up and to catch up.

@@ -14,8 +14,10 @@ struct TableWatch {
     /// After this long without a record, the table counts as silent. This is nil until records have come regularly.
     var patience: Int64? { arrivals.patience }
 
-    /// - Parameter end: the sum of its partitions' ends.
-    /// - Parameter counts: nil while records are read again, or before any was.
+    /// Adds a sample.
+    ///
+    /// - Parameter end: the sum of the ends of the table's partitions.
+    /// - Parameter counts: nil while records are read again, or before any was read.
     mutating func note(end: Int64, counts: (records: SourceCounters, nulls: NullCounts)?, at now: Int64) {
         arrivals.note(end: end, at: now)
         guard let (records, sampled) = counts else { return }
@@ -30,7 +32,9 @@ struct TableWatch {
         for place in nulls.indices { nulls[place].counters = nil }
     }
 
-    /// - Parameter clock: what must be added to these times to get microseconds since 1970.
+    /// Returns the table's present anomalies.
+    ///
+    /// - Parameter clock: what must be added to the monotonic times to get microseconds since 1970.
     func anomalies(of table: Relation, mayBeSilent: Bool, at now: Int64, clock: Int64) -> [Measures.Anomaly] {
         var found: [Measures.Anomaly] = []
         if mayBeSilent, let last: Int64 = arrivals.last, arrivals.isSilent(at: now) {

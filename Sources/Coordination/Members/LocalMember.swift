@@ -9,7 +9,7 @@ package import Log
 /// committed epochs can still be read.
 package actor LocalMember: Member {
     package nonisolated let pool: WorkerPool
-    /// nil if this node has no folder for snapshots.
+    /// The store of the snapshots' files, or nil if this node has no folder for snapshots.
     nonisolated let snapshots: SnapshotStore?
     nonisolated let pace: EpochPace
     private nonisolated let memory: MemoryBudget
@@ -19,7 +19,7 @@ package actor LocalMember: Member {
     var shards: [ShardSet]
     /// The shards of the dataflows that build new relations in the background.
     var aside: [DataflowID: [ShardSet]] = [:]
-    /// See ``StageNodes``.
+    /// The parts of setups that ``StageNodes`` has sent ahead, by dataflow.
     var staged: [DataflowID: DataflowSetup] = [:]
     nonisolated let sinks: SinkHost
     /// The state that the last generation has left to these workers. `handover` is what they leave to the next.
@@ -28,7 +28,7 @@ package actor LocalMember: Member {
     /// Whether the workers have their first state. Until then, they may not answer.
     var hasRun: Bool = false
     private(set) var commands = Commands()
-    /// nil if no other node keeps copies of the shards.
+    /// Sends copies of the shards to another node. This is nil if no other node keeps copies.
     nonisolated let copySender: CopySender?
 
     /// Whether this node could not read the snapshot files for a recovery.

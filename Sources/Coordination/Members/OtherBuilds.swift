@@ -10,6 +10,8 @@ extension CatalogChanges {
     /// How long to ask a member that does not answer. If it is gone, it is removed sooner.
     private static let timeout = Duration.seconds(15)
 
+    /// Checks that all other members can read the change.
+    ///
     /// - Throws: `refused` with the name of a member that cannot read the change, or `notReady` if a member of another
     ///   build does not answer.
     func checkMembersRead(_ change: ControlRecord.Change) async throws(CoordinationError) {
@@ -25,6 +27,8 @@ extension CatalogChanges {
         }
     }
 
+    /// Checks that one member can read the change.
+    ///
     /// - Throws: `refused` if the member's build cannot read the change, or `notReady` if it does not answer.
     func checkReads(
         _ member: NodeID, _ change: ControlRecord.Change, timeout: Duration = .zero

@@ -69,7 +69,8 @@ package struct FragmentRequest: Sendable, Hashable, Codable {
 
     package func encoded() throws(CoordinationError) -> [UInt8] { try RowsRequest.encode(self, name) }
 
-    /// nil if the bytes are another message, or have something in them that this build does not know.
+    /// Decodes a request. Returns nil if the bytes are another message, or contain something that this build does not
+    /// know.
     package init?(_ bytes: [UInt8]) {
         do {
             self = try CBORDecoder().decode(Self.self, from: bytes)

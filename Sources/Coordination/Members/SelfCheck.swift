@@ -47,7 +47,8 @@ internal import Logging
         /// Whether the test has failed twice in a row, or hangs.
         var isFailing: Bool { failuresInRow >= 2 || runningSince.map { .now - $0 > Self.timeLimit } == true }
 
-        /// Whether it has just worked, and has not failed for longer than other nodes need to recover from an outage.
+        /// Whether the test has just passed, and has not failed for longer than other nodes need to recover from an
+        /// outage.
         var isPassing: Bool {
             failuresInRow == 0 && !isFailing && endedAt.map { $0.duration(to: .now) < Self.pause * 2 } == true
                 && failedAt.map { .now - $0 > .microseconds(ClusterNode.outageTail) } != false
@@ -216,7 +217,7 @@ extension NodeMembership {
     /// The nodes that get no work, with the reasons.
     var blockedNodes: [SelfReport.BlockedNode] { membershipState?.node.blockedNodes(in: control.state.cluster) ?? [] }
 
-    /// What is wrong with this node alone. nil if it is well, or if all nodes may have its trouble.
+    /// What is wrong with this node alone. This is nil if the node is well, or if all nodes may have the same trouble.
     var sickness: String? {
         if let entry: SelfReport.BlockedNode = blockedNodes.first(where: { $0.isSick && $0.name == own?.name }) {
             return entry.reason

@@ -62,7 +62,7 @@ extension ClusterState {
             ? [MoveLine(vnodesLeft: 0, progress: progress, reason: reason, obstacle: move.obstacle)] : lines
     }
 
-    /// The same text without the numbers of the nodes' incarnations.
+    /// Returns `text` without the numbers of the nodes' incarnations.
     func withPlainNames(_ text: String) -> String {
         (registrations.map(\.node) + past).reduce(text) { $0.replacing("\($1) ", with: $1.name.text + " ") }
     }
@@ -76,6 +76,8 @@ extension NodeRuntime {
         return [MoveLine(vnodesLeft: 0, progress: Double(replay.done) / Double(max(replay.total, 1)), reason: reason)]
     }
 
+    /// Plans a rebalance without starting it.
+    ///
     /// - Parameter showsKeys: whether the caller may see the values of a relation's keys.
     package func rebalancePlan(showsKeys: @Sendable (Relation) -> Bool = { _ in false }) async -> RebalancePlan {
         await control.readUpdates()

@@ -503,7 +503,7 @@ private struct CommittedChanges: SinkFeed {
             epoch: hold.since.epoch, frontier: hold.logPosition.frontier, clock: hold.since.clock)
     }
 
-    /// Where the next batch ends.
+    /// Waits until a batch is due, and returns the point at which it ends.
     @NodeActor private func nextEnd() async throws(ConnectorError) -> SinkPoint {
         let end: ContinuousClock.Instant = .now + Self.backlogInterval
         while pace?.hasBacklog(in: topics) == true, .now < end, !Task.isCancelled {

@@ -108,6 +108,8 @@ package struct ReplayWorkers: Sendable {
         } while replay.cursor.lag(to: end) > 0
     }
 
+    /// Counts the replay's memory, and throws `tooLarge` if it exceeds the budget.
+    ///
     /// - Parameter givenUp: the bytes of a view that the workers gave up within the step.
     private func count(_ kept: Int, givenUp: Int?) throws(CoordinationError) {
         let bytes: Int = kept + (givenUp ?? 0)

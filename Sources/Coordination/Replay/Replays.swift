@@ -147,7 +147,9 @@ internal import Log
         return try snapshots.manifest(of: epoch)
     }
 
-    /// - Parameter owners: for each vnode, the worker that has it. nil for those that wrote the snapshot.
+    /// Prepares a setup to begin from a snapshot, and returns what its workers must restore.
+    ///
+    /// - Parameter owners: the worker that has each vnode, or nil for the owners that wrote the snapshot.
     private func begin(
         _ setup: inout DataflowSetup, with manifest: SnapshotManifest, _ store: SnapshotStore, in dataflow: DataflowID,
         owners: [Int32]?

@@ -44,9 +44,11 @@ package final class LateForecast: Sendable {
         }
     }
 
-    /// - Parameter times: the event time of each record of the append. nil for those that the table refuses anyway.
-    /// - Parameter requests: those that the append was made of.
-    /// - Parameter body: gets the records that are late or may be, with the message of their dead letters.
+    /// Predicts which records of an append are late.
+    ///
+    /// - Parameter times: the event time of each record, with nil for the records that the table refuses anyway.
+    /// - Parameter requests: the requests that the append was made of.
+    /// - Parameter body: called for each record that is late or may be, with the message of its dead letter.
     package func judge(
         _ times: [Int64?], of table: TableSchema, _ receipt: AppendReceipt, _ requests: [AppendRequest],
         _ body: (_ record: Int, _ disposition: Disposition, _ message: String) -> Void

@@ -174,7 +174,7 @@ struct ProgramRequest: Sendable {
         return bytes
     }
 
-    /// nil if the bytes are another message.
+    /// Decodes a request, or returns nil if the bytes are another message.
     static func decode(_ bytes: [UInt8]) -> ProgramRequest? {
         guard bytes.first == mark, let (header, read) = ShardRead.decode(Array(bytes[1...])), header.count > 2 else {
             return nil

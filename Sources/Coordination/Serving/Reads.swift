@@ -375,7 +375,7 @@ package struct ViewRead: Sendable {
         }
     }
 
-    /// Whether it is a table that is read from the log.
+    /// Whether the relation is a table that is read from the log instead of from shards.
     private func isTable(_ name: RelationID) -> Bool {
         state.catalog[name].map { $0.schema != nil && !$0.hasShards } ?? false
     }

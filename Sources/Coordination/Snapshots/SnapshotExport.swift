@@ -8,8 +8,8 @@ struct SnapshotLabel: Codable {
     var manifest: SnapshotManifest
     /// The bytes of each of the manifest's files, in their order.
     var sizes: [Int]
-    /// By partition, when the last record that it covers was appended. A log that was restored from a backup keeps its
-    /// identity, but may have other records at the same offsets.
+    /// By partition, when the last record that the snapshot covers was appended. A log that was restored from a backup
+    /// keeps its identity, but may have other records at the same offsets.
     var times: [String: Int64]
 
     /// Whether the label is safe to import: it names only files inside the store, and its numbers are in the ranges

@@ -163,7 +163,7 @@ struct SnapshotHold: Hashable, Sendable, Codable {
         return own.filter { $0.value.readers > 0 }.keys + logged.filter { !$0.key.hasPrefix(prefix) }.map(\.value.hold)
     }
 
-    /// Those of `files` that nobody holds.
+    /// Returns the files among `files` that no reader holds.
     func unheld(_ files: Set<String>) async throws(CoordinationError) -> Set<String> {
         let holds = try await all()
         return holds.contains(where: \.isAll) ? [] : files.subtracting(holds.flatMap(\.files))

@@ -15,10 +15,11 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
     package var bytes: Int
     package var isWhole: Bool
     package var files: Int
-    /// What the node that answers found wrong when it last read the files. nil if nothing, or if it has not read them.
+    /// The damage that the answering node found when it last read the files. This is nil if it found none, or has not
+    /// read them.
     package var damage: String?
 
-    /// How far it covers each partition, in order. nil if it names no frontier.
+    /// How far the snapshot covers each partition, in order, or nil if it names no frontier.
     package var covered: [(partition: String, end: Int64)]? {
         Frontier(token: frontier)?.offsets.sorted { $0.key < $1.key }.map {
             ($0.key.description, $0.value)

@@ -36,7 +36,7 @@ package struct ClusterStatus: Sendable, Hashable, Codable {
         package var isDraining: Bool
         package var controlVersion: Int64
         package var committedEpoch: Epoch
-        /// Why it has no work, or else what it cannot do. nil if all is well.
+        /// Why the node has no work, or else what it cannot do. This is nil if all is well.
         package var trouble: String?
     }
 }

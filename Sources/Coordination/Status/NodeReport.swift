@@ -5,7 +5,7 @@ package import Log
 package struct NodeReport: Sendable, Hashable, Codable {
     /// A worker in the generation that the node takes part in.
     package struct Worker: Sendable, Hashable, Codable {
-        /// Its number on the node, from 0.
+        /// The worker's number on its node, from 0.
         package var worker: Int
         package var vnodes: Int
         /// The share of the last ten seconds in which its thread was working, from 0 to 1.
@@ -22,7 +22,7 @@ package struct NodeReport: Sendable, Hashable, Codable {
 
     /// The generation that the node takes part in. 0 if there is none.
     package var generation: Generation
-    /// Whether it drives that generation's epochs.
+    /// Whether the node drives that generation's epochs.
     package var drives: Bool
     package var isReady: Bool
     package var committedEpoch: Epoch
@@ -33,7 +33,7 @@ package struct NodeReport: Sendable, Hashable, Codable {
     package var connectors: [String: ConnectorStatus]
     /// The ends of the partitions that it reads, by topic and partition (`topic/0`). Only the driver reports them.
     package var ends: [String: Int64]
-    /// What its clock reads, in microseconds since 1970; nil from an earlier build.
+    /// The node's clock, in microseconds since 1970. This is nil from an earlier build.
     package var time: Int64?
 
     package init(
@@ -101,7 +101,7 @@ package struct LagLine: Sendable, Hashable, Codable {
     package var topic: String
     package var partition: Int
     package var end: Int64
-    /// nil if nothing reads the topic.
+    /// The offset up to which the committed epoch covers the partition, or nil if nothing reads the topic.
     package var covered: Int64?
     package var lag: Int64?
 }

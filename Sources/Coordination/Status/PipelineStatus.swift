@@ -83,7 +83,8 @@ package struct PipelineStatus: Sendable, Hashable, Codable {
         package var buffers: Int
         /// The limit for `queries`, `answers` and `buffers` together.
         package var othersMax: Int
-        /// What backlogs may keep in memory, and the files that have the rest. nil from an earlier build.
+        /// The memory limit of backlogs. `backlogsOnDisk` is the size of the files with the rest. Both are nil from an
+        /// earlier build.
         package var backlogsMax: Int?
         package var backlogsOnDisk: Int?
         /// The processes of plug-ins, and what lies in the overflow file. nil from an earlier build.

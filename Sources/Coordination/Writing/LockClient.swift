@@ -433,7 +433,9 @@ extension NodeRuntime {
     /// Creates the locks of a new transaction, with no topic locked yet.
     package nonisolated func makeLock() -> TableLock { makeLock {} }
 
-    /// - Parameter whenWanted: is called again and again while another transaction waits for one of its topics.
+    /// Creates the locks of a new transaction, with no topic locked yet.
+    ///
+    /// - Parameter whenWanted: called repeatedly while another transaction waits for one of the locked topics.
     package nonisolated func makeLock(whenWanted: @escaping @Sendable () -> Void) -> TableLock {
         TableLock(lockClient, whenWanted: whenWanted)
     }
