@@ -8,7 +8,7 @@ package struct ArchivedTopic: Sendable {
     package struct Head: Sendable, Codable, Equatable {
         /// The topic's folder within the log's folder. No other topic ever has this name.
         package let folder: String
-        /// nil once the topic was dropped. Its files are deleted then.
+        /// The topic's name. nil once the topic was dropped, and its files are to be deleted.
         package var topic: String?
         /// The columns of its Iceberg table, and the highest number that one has ever had.
         package var fields: [LakeField] = []

@@ -115,7 +115,7 @@ package struct RowComparison: Sendable {
         for row in 0..<delta.count { body(row, keys.hash(at: row), values.hash(at: row) | 1) }
     }
 
-    /// By the hash of each key whose rows do not cancel each other: a hash of these rows.
+    /// Maps the hash of each key to a hash of its rows. Keys whose rows cancel each other are left out.
     package func digests(of rows: [Delta]) -> [UInt64: UInt64] {
         var digests: [UInt64: UInt64] = [:]
         for delta in rows {

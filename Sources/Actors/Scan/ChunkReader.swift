@@ -8,7 +8,7 @@ final class ChunkReader {
     private let key: ColumnCache.Key
     private let needed: Set<Int>
     private let began: Int
-    /// nil if the rows come from `cached`.
+    /// Decodes the records from the log. nil if the rows come from `cached`.
     private let cursor: RecordCursor?
     private let cached: ColumnCache.Chunk?
     /// How many rows of `cached` were looked at.

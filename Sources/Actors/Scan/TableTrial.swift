@@ -8,7 +8,7 @@ package struct TableTrial: Sendable {
     package private(set) var refused: Int64 = 0
     /// How many records set a row, delete one, or truncate the table.
     package private(set) var changes: Int64 = 0
-    /// By partition, the offsets that were read.
+    /// The offsets that were read in each partition.
     package private(set) var ranges: [Int: Range<Int64>] = [:]
     /// How many accepted records a later one with the same key replaces or deletes. They are only found on request.
     package private(set) var replaced: Int64 = 0

@@ -17,7 +17,7 @@ final class ColdDownload: ColdSource {
     }
 
     private let copy: BucketCopy
-    /// Whether it also fetches the chunks that nobody has asked for.
+    /// Whether the chunks that nobody has asked for are downloaded too.
     private let fillsAll: Bool
     private let state: Mutex<State>
 

@@ -33,7 +33,7 @@ extension SnapshotFile {
 
     var coldTables: Set<String> { Set(blocks.filter { $0.kind == .cold }.map(\.table)) }
 
-    /// As ``load(_:into:isOver:)``, for the tables that were on disk.
+    /// Loads the tables that were on disk, as ``load(_:into:isOver:)`` loads those that were in memory.
     func loadCold(_ tables: [String], into loader: StateLoader, from files: SnapshotStore.Fetched) throws(SnapshotError)
     {
         let all: [String: [Block]] = Dictionary(grouping: blocks.filter { $0.kind == .cold }, by: \.table)

@@ -63,7 +63,7 @@ package struct SnapshotSource: Hashable, Sendable, Codable {
     package var files: [[String]]
     /// The files of cold state that ``files`` refer to. nil if there are none.
     package var cold: [String]?
-    /// Per sink where its last batch began and ended, as far as that is not after `epoch`.
+    /// For each sink, the epochs at which its last batch began and ended. Epochs after `epoch` are left out.
     package var cuts: [RelationID: [Epoch]]
     /// Set if only some upsert tables are restored. nil if all state is.
     package var only: SnapshotRows?

@@ -20,7 +20,7 @@ package final class ParsedPush: ParsedForm {
 
     private final class Parser {
         let form: UInt64
-        /// nil if values depend on the append time, which is not known yet.
+        /// The table's decoder. nil if a default value depends on the append time, which is not known yet.
         let decoder: SourceDecoder?
 
         init(_ schema: TableSchema) {

@@ -16,13 +16,13 @@ struct SourceTable {
 
 /// The result of asking a feed for rows.
 enum FeedProgress: Equatable {
-    /// It pushed rows up to its new position.
+    /// The feed has pushed rows up to its new position.
     case advanced
     /// The next records are being read. The worker will be woken.
     case waiting
-    /// It has reached the bound.
+    /// The feed has reached the bound.
     case done
-    /// It cannot reach the bound. With `alone`, the dataflow continues without this feed's rows and reports it.
+    /// The feed cannot reach the bound. With `alone`, the dataflow continues without its rows and reports the failure.
     case failed(String, alone: Bool)
 }
 

@@ -14,7 +14,7 @@ package struct TopicPlan: Hashable, Sendable, Codable {
         package var isStored = true
         /// The partitions of a virtual topic (``VirtualTopic/findPartitions()``).
         package var found: [String] = []
-        /// nil for a stored topic. It does not travel between nodes: the workers' pool makes it again.
+        /// The virtual topic, or nil for a stored one. It is not sent between nodes: ``WorkerPool`` makes it again.
         package var topic: (any VirtualTopic)?
         // The topic is cast once and stored, because casts are slow and every epoch needs the result.
         package var computed: (any ComputedTopic)?

@@ -41,7 +41,7 @@ extension TopicOpening: Codable {
         var appendTime: Int64
         var layouts: [InputLayout]?
         var encoding: String?
-        /// nil if the other fields say all.
+        /// The table's schema. nil if it follows from the other fields.
         var table: TableSchema?
 
         /// Files of JSON and CSV are read by their layouts, whatever the columns are.

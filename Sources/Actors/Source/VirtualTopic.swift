@@ -50,7 +50,7 @@ package protocol RowGenerator {
 
 /// A topic whose records another system keeps. They are read in place.
 package protocol ExternalTopic: VirtualTopic {
-    /// Whether it ends, so that a command can wait until all of it is read.
+    /// Whether the topic has an end, so that a command can wait until all of it is read.
     var isBounded: Bool { get }
 
     /// For the node that drives the epochs, during one generation.
@@ -121,7 +121,7 @@ package protocol TopicWatcher: Sendable {
     /// Does the slow work, such as asking a server, until it is closed or cancelled. It calls `changed` when a look is due.
     func follow(_ pace: EpochPace, changed: @escaping @Sendable () -> Void) async
 
-    /// Whether it has a ``memo()``.
+    /// Whether the watcher has a ``memo()`` for the log to keep.
     var keepsMemo: Bool { get }
 
     /// What the log shall keep for the next watcher, such as hashes of what was read. nil for nothing new.

@@ -554,7 +554,7 @@ package actor ViewShard {
     package struct Size: Hashable, Sendable, Codable {
         package var rows: Int
         package var bytes: Int
-        /// nil unless a view's rows have gone to disk.
+        /// The bytes on disk. nil unless a view's rows have been spilled.
         package var diskBytes: Int?
         /// Rows that wait for answers of recorded functions. nil for none.
         package var waiting: Int?

@@ -32,7 +32,8 @@ package struct DataflowSetup: Hashable, Sendable {
     package struct Replay: Hashable, Sendable {
         package var start: Start
         package var slice: Slice
-        /// nil unless the dataflow has copies of views that the main dataflow has, or once had.
+        /// The views that are computed here only as copies of views that the main dataflow has, or once had. nil for
+        /// none.
         package var copies: Copies?
         /// Sinks that go on with the changes that another dataflow has left, and that dataflow.
         package var inherited: [RelationID: DataflowID]?
@@ -67,7 +68,7 @@ package struct DataflowSetup: Hashable, Sendable {
         package var views: Set<RelationID>
         /// The relation that is charged for the memory of all copies.
         package var payer: RelationID
-        /// nil unless the dataflow only finds out what a sink has written.
+        /// Set if the dataflow only finds out which rows a sink has written.
         package var departure: Departure?
 
         /// The id under which the copies' memory is counted, so that it does not count against the payer's own limit.
@@ -127,7 +128,7 @@ package struct DataflowSetup: Hashable, Sendable {
         package var start: [Int: Int64]
         /// Whether its dead letters are kept. Another dataflow may keep them already.
         package var keepsDeadLetters: Bool
-        /// Per partition, what came of the records before `start`, if that is known.
+        /// For each partition, the counters and event times of the records before `start`, if they are known.
         package var known: [Int: SourceReport]?
         /// For each partition, the offset at which the source's first load was complete. nil if that is not known yet.
         package var loadedAt: [Int64]?

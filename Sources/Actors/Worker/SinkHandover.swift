@@ -11,12 +11,13 @@ package struct SinkHandover: Hashable, Sendable, Codable {
     /// The operators between a sink and the shards that it reads. None of them keeps state.
     package struct Path: Hashable, Sendable, Codable {
         package let sink: RelationID
-        /// In topological order, so the sink's own node is the last.
+        /// The operators in topological order, so the sink's own node is the last.
         package let nodes: [GraphNode]
         /// The nodes of the views and keyed tables that the path reads.
         package let inputs: [GraphNode]
 
-        /// nil if the sink reads anything else, or through operators that are not its own.
+        /// Finds the path to a sink's node. Returns nil if the sink reads anything but views and keyed tables, or reads
+        /// through operators that are stateful or not its own.
         ///
         /// - Parameters:
         ///   - readsRecords: whether it may also read tables without a key, which have no shards.

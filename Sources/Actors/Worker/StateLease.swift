@@ -10,7 +10,7 @@ package struct StateLease: Hashable, Sendable, Codable {
     package var tables: [RelationID: RelationID]
     /// For those of the borrower's operators whose equivalents keep rows with other columns: see ``EquivalenceTerms/Reshaping/columns``.
     package var reshapings: [OperatorID: [Int?]] = [:]
-    /// nil unless both are versions of a table with a key.
+    /// How a keyed table shows its lender's rows. nil for the lease of a view.
     package var rows: TableLease?
     /// See ``EquivalenceTerms/needsNoRowErrors``. It is checked when the state moves to the borrower.
     package var needsNoRowErrors: Bool = false

@@ -47,13 +47,14 @@ package struct StepPlan: Hashable, Sendable, Codable {
     /// In a replay: sinks whose changes up to the end of this step are kept apart from later ones, with the epoch that
     /// ends there.
     package var cuts: [RelationID: Epoch]?
-    /// By table and partition, the offset below which dead letters go. nil for none.
+    /// For each table and partition, the offset below which dead letters are deleted. nil if none are.
     package var deadBelow: [RelationID: [Int: Int64]]?
-    /// By table, dead letters that were dismissed. nil for none.
+    /// The dead letters that were dismissed, by table. nil if there are none.
     package var dismissed: [RelationID: OffsetSet]?
-    /// By table, its ``TableSchema/timeRules``. The dataflow may have begun before the last of them. nil if it was told already.
+    /// Each table's ``TableSchema/timeRules``, because the dataflow may have begun before the newest rule. nil if the
+    /// workers have them already.
     package var timeRules: [RelationID: [TimeRule]]?
-    /// By table, its ``Succession/borders``, if the workers may not know all of them yet. nil for none.
+    /// Each table's ``Succession/borders``, if the workers may not know all of them yet. Otherwise nil.
     package var borders: [RelationID: [[Int: Int64]]]?
     /// Set if the workers must write a snapshot of their state at the end of the step.
     package var snapshot: SnapshotOrder?
@@ -236,7 +237,7 @@ package struct ImportedCount: Hashable, Sendable, Codable {
 
 package struct ReadRecord: Hashable, Sendable, Codable {
     package var offset: Int64
-    /// In microseconds since 1970.
+    /// When the record was appended, in microseconds since 1970.
     package var appendTime: Int64
 }
 

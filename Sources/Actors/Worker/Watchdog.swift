@@ -8,7 +8,8 @@ final class WatchedDataflow: Sendable {
     fileprivate struct Step {
         let plan: StepPlan
         let from: Frontier
-        /// By the relations that were at work: for how many milliseconds, and by how much the process grew meanwhile.
+        /// For each set of relations that was at work: its milliseconds, and by how many bytes the process grew
+        /// meanwhile.
         var costs: [Set<RelationID>: (time: Int, bytes: Int)] = [:]
     }
 

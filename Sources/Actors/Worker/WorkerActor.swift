@@ -626,7 +626,8 @@ package actor WorkerActor {
 
     /// How long one dataflow may work before others have a time slice.
     private final class TimeSlice: Sendable {
-        /// In nanoseconds. While a view is being built, a query or a new row waits no longer than this.
+        /// The slice's length in nanoseconds. While a view is being built, a query or a new row waits no longer than
+        /// this.
         static let length: Int64 = 4_000_000
         private let began = Atomic<Int64>(0)
 

@@ -23,14 +23,14 @@ final class WorkerDataflow {
     /// The tables on each topic of the log, also if this worker owns none of its partitions.
     var storedTables: [String: [SourceTable]] = [:]
     var shards = ShardSet() { didSet { copyFeed?.needsReview = true } }
-    /// nil unless another node keeps copies of the shards.
+    /// Sends the shards' changes to the node that keeps copies of them. nil if no node does.
     var copyFeed: CopyFeed?
     private let shardClock: ShardClock = ShardClock()
     var sinks: [RelationID: BlackholeOutput] = [:]
     /// Shards of views that were set aside. Queries see their last rows until the views are built again.
     private var lastRows: [RelationID: ViewShard] = [:]
 
-    /// nil unless it has copies of other dataflows' views.
+    /// The views that this dataflow computes as copies of another dataflow's views. nil if there are none.
     var copies: DataflowSetup.Copies?
     var imports = DataflowImports()
     /// The rows that other dataflows are importing from this dataflow's operators.

@@ -3,7 +3,7 @@
 /// MySQL writes `uuid:1-5:7`, and since 8.3 also `uuid:tag:1-3`. MariaDB writes `domain-server-number`, which stands for
 /// that transaction and all earlier ones. Both put commas between origins.
 package struct GTIDSet: Hashable, Sendable, Codable {
-    /// By origin: a UUID, a UUID with a tag, or a domain with a server.
+    /// The transactions' numbers, by origin. An origin is a UUID, a UUID with a tag, or a domain with a server.
     private var intervals: [String: [ClosedRange<UInt64>]] = [:]
 
     /// Parses a set, ignoring blanks and line breaks. Returns nil if the text is not a set of GTIDs.

@@ -33,7 +33,7 @@ package final class SourceProgress: Sendable {
         /// The number of partitions of each table's topic.
         let topics: [String: Int]
         let makeFinder: @Sendable () -> any EndFinder
-        /// nil until a reader has a question.
+        /// Asks the external system for readers. nil until a reader has a question.
         var questions: SourceQuestions?
         /// The positions that the try has reached, the oldest first.
         var steps: [Step] = []

@@ -75,17 +75,19 @@ package struct SinkPoint: Sendable, Hashable {
 package struct SinkRecord: Sendable, Hashable {
     /// The number of the writer that recorded it. No two processes have the same one.
     package var writer: Int64
-    /// nil for the first batch, which has all rows of the sink's input.
+    /// Where the batch begins. nil for the first batch, which has all rows of the sink's input.
     package var from: SinkPoint?
     package var to: SinkPoint
     /// The target's own text, by which it finds out whether the batch has arrived. It contains no spaces.
     package var note: String?
     /// Whether rows of different workers have cancelled each other in the batch.
     package var isNetted = false
-    /// nil unless the target has refused rows of it. From then on its rows are netted, so that their numbers do not depend
-    /// on the workers. Rows that cancel each other are in the same slice.
+    /// Where the batch continues after the target has refused some of its rows; nil until then. From then on the rows
+    /// are netted, so that their numbers do not depend on the workers. Rows that cancel each other are in the same
+    /// slice.
     package var part: SinkPart?
-    /// Whether it has left rows to the next batch, and whether it has such rows of the batch before. ``SinkLog`` keeps them.
+    /// Whether the batch has left rows to the next one, and whether it has inherited such rows from the previous one.
+    /// ``SinkLog`` keeps these rows.
     package var leavesRows: Bool = false
     package var inheritsRows: Bool = false
 
@@ -152,7 +154,7 @@ package struct SinkRecord: Sendable, Hashable {
 package struct SinkBatch: Sendable {
     package var record: SinkRecord
     package var changes: [Delta]
-    /// nil if the log has the record. Otherwise nothing of the batch may become visible before this gives true.
+    /// Set while the log is still recording the batch. Nothing of the batch may become visible before it returns true.
     package var isRecorded: Task<Bool, Never>?
 
     package init(record: SinkRecord, changes: [Delta]) {

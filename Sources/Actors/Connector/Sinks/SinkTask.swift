@@ -123,7 +123,7 @@ package actor SinkTask {
     /// See ``SinkProgress/arrivedUpTo``.
     package var arrivedUpTo: Epoch { progress.arrivedUpTo }
 
-    /// Whether it has failed for good, as when another process writes for the sink.
+    /// Whether the task has failed for good, for example because another process writes for the sink.
     package var hasEnded: Bool { progress.step == .end }
 
     /// Makes ``run(skipping:retries:stepped:)`` return once no batch is in flight, or once that batch fails.

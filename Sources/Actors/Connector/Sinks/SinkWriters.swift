@@ -10,7 +10,7 @@ package import Log
 package actor SinkWriters: SinkTarget {
     private let sink: SinkDefinition
     private let connectors: ConnectorRegistry
-    /// nil if batches are not divided.
+    /// The nodes that write the shares. nil if batches are not divided.
     private let nodes: (any SinkNodes)?
     package nonisolated let knowsArrival: Bool
     package nonisolated let hasSchema: Bool
