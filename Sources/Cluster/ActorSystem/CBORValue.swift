@@ -12,7 +12,7 @@ package enum CBORValue: Sendable {
     case text(String)
     case bytes([UInt8])
     case array([CBORValue])
-    /// In the written order. Each key occurs once.
+    /// A map's entries, in the written order. Each key occurs once.
     case map([(String, CBORValue)])
 
     /// Up to this many keys, searching a map costs less than hashing its keys.

@@ -65,7 +65,7 @@ package struct Member: Sendable {
     /// When the member last answered one of this node's own probes, which shows that both directions worked. It is nil
     /// if the member never has.
     package internal(set) var answered: Instant?
-    /// When its last message arrived.
+    /// When the member's last message arrived.
     package internal(set) var heard: Instant?
     /// Whether the member is dead because its process seems to have ended: it has answered before, its port now refuses
     /// this node, and all members that were asked say that they cannot reach it either.

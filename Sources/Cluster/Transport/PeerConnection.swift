@@ -126,8 +126,8 @@ package final class PeerConnection: Sendable {
         }
     }
 
-    /// The same as ``onLoop(_:)``, but at once if this is the event loop. So nothing comes between an event and its
-    /// consequence.
+    /// Runs `body` like ``onLoop(_:)``, but at once if the caller is on the event loop, so that nothing comes between
+    /// an event and its consequence.
     func onLoopNow(_ body: @escaping @Sendable (HTTP2Handler?) -> Void) {
         guard channel.eventLoop.inEventLoop else {
             onLoop(body)

@@ -46,7 +46,8 @@ package struct Client: Hashable, Sendable {
     package var identity: Identity
     package var address: String
     package var session = SessionFacts()
-    /// Set by the routes that run only named queries for it. Without this, a client that may send no SQL has no rights.
+    /// Set by the routes that run only named queries for the client. Without it, a client that may send no SQL has no
+    /// rights.
     package var callsNamedQuery: Bool = false
     /// When the user, or the application's signing key, that the client logged in with was created.
     fileprivate var userCreated: Int64?

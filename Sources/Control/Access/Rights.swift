@@ -322,7 +322,7 @@ package struct Rights: Sendable {
         func need(_ right: Right, on id: RelationID) -> String? {
             need(right, column: nil, on: id) ?? needAllRows(right, of: id)
         }
-        /// For the records of a topic, which all versions of its tables share.
+        /// Checks a right on the records of a topic, which all versions of its tables share.
         func need(_ right: Right, onServing given: RelationID) -> String? {
             let id: RelationID = catalog.serving(for: given)
             return owns(id, holder, catalog) ? nil : need(Grant(right, on: id.rawValue)) ?? needAllRows(right, of: id)

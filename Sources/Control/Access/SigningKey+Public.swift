@@ -6,7 +6,7 @@ extension SigningKey {
     package struct PublicKey: Sendable {
         /// `RSA`, or the name that JSON Web Keys have for its curve.
         package let kind: String
-        /// Its SubjectPublicKeyInfo in DER.
+        /// The key's SubjectPublicKeyInfo, in DER.
         package let encoded: [UInt8]
     }
 

@@ -20,7 +20,7 @@ package struct SigningKey: Hashable, Sendable, Codable {
     /// The places of all its secrets.
     package var secrets: [String] { [secret, formerSecret].compactMap(\.self) }
 
-    /// Whether it accepts every token that another key does.
+    /// Whether this key accepts every token that `other` does.
     package func includes(_ other: SigningKey) -> Bool {
         func publicKeys(of key: SigningKey) -> Set<[UInt8]> {
             Set((key.publicKey.flatMap(Self.publicKeys) ?? []).map(\.encoded))

@@ -39,7 +39,8 @@ package struct Balance: Sendable {
     /// A node without a disk takes no vnode beyond this share of its memory, unless the giver is fuller.
     private static let fullnessMax: Double = 0.5
 
-    /// - Parameter owners: for each vnode, its place among the workers. Vnodes without one go where they cost least.
+    /// Builds the model for these workers under a measured load.
+    /// - Parameter owners: for each vnode, the index of its worker. Vnodes without an owner go where they cost least.
     package init(_ ids: [WorkerID], owners: [Int?], _ load: ClusterLoad) {
         bytes = load.bytes.map { Double($0) }
         rows = load.rows.map { Double($0) }

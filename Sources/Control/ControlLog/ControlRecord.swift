@@ -3,12 +3,13 @@ package import Cluster
 package import Dataflow
 package import Log
 
-/// A decision of the control log, `_dataprism.control`.
+/// A decision in the control log, `_dataprism.control`, such as a change of the catalog or a new snapshot.
 ///
-/// Anyone may append. A record names what it expects: a catalog version, a term, a generation or an incarnation. The fold
-/// (``ControlState``) accepts it only if that is still true. So of two records with the same expectation, the first one
-/// wins on every node. The encoding is a stored format: kinds and keys are never renamed, and unknown kinds are skipped
-/// and reported.
+/// Any node may append a record, without a lock. Instead, a record names what it expects: a catalog version, a term, a
+/// generation or an incarnation. ``ControlState`` accepts the record only if that is still true, so of two records with
+/// the same expectation, the first wins on every node.
+///
+/// The encoding is a stored format: kinds and keys are never renamed, and unknown kinds are skipped and reported.
 package indirect enum ControlRecord: Hashable, Sendable {
     case change(Change)
     case suspend(Suspend)
@@ -39,15 +40,15 @@ package indirect enum ControlRecord: Hashable, Sendable {
         package var partitions: [String: Int]
         /// The partitions of each new virtual topic: its files, or for Kafka the offsets at which they begin.
         package var files: [String: [String]]
-        /// By new relation, what `operations` leave out. nil for nothing.
+        /// For each new relation, the history that `operations` leave out, or nil if they leave out nothing.
         package var inherited: [RelationID: InheritedHistory]?
-        /// By topic, an addition to its ``ControlState/Topic/keyChanges``. nil for none.
+        /// What the change adds to each topic's ``ControlState/Topic/keyChanges``, or nil if it adds nothing.
         package var keyChanges: [String: [Int64]]?
-        /// By table, an addition to its ``Succession/borders``. nil for none.
+        /// What the change adds to each table's ``Succession/borders``, or nil if it adds nothing.
         package var borders: [RelationID: [Int: Int64]]?
         /// Rights that change in the same moment, after the relations. nil for none.
         package var access: [AccessOperation]?
-        /// Its record in the history. nil if it changes no definition.
+        /// The link to the change's record in the history, or nil if it changes no definition.
         package var history: HistoryLink?
         /// The version of the record. Nodes with a lower version skip it. So it counts only while none of them is a
         /// member.
@@ -168,7 +169,8 @@ package indirect enum ControlRecord: Hashable, Sendable {
 /// The content of the control log at one offset.
 package enum ControlEntry: Hashable, Sendable {
     case record(ControlRecord)
-    /// A later release has added fields that decide nothing. The record counts, but this build's fold lacks them.
+    /// A later release has added fields that decide nothing. The record counts, but this build's state lacks these
+    /// fields.
     case extended(ClusterRecord)
     /// The state before this record follows in chunks.
     case mark(StateChunks.Marker)

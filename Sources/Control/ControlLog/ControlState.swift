@@ -58,8 +58,8 @@ package struct ControlState: Sendable {
     package private(set) var chunks = StateChunks.Tally()
     /// The version that a node must speak to read all relations (``ControlRecord/Change/wire``).
     package private(set) var wire = 1
-    /// Whether this build has understood every record in full. If not, this fold may lack decisions of a later release.
-    /// Then it must not replace the records.
+    /// Whether this build has understood every record in full. If not, this state may lack decisions of a later
+    /// release, and must not replace the records as a compacted state.
     package private(set) var isComplete = true
     /// The first change of the catalog that this build has not understood. nil if there is none. It cannot judge any
     /// later change, so its catalog stays as it was before.
@@ -442,7 +442,8 @@ package struct ControlState: Sendable {
         return nil
     }
 
-    /// The same state with the dropped tables that the former inputs of a sink have read. Only a replay may use it.
+    /// Returns this state with the dropped tables put back that a sink's former inputs have read. Only a replay may use
+    /// the result.
     func withFormerTables(of sink: Relation) -> ControlState {
         var state: ControlState = self
         for table in sink.history?.inputs.flatMap({ $0.tables ?? [] }) ?? [] {
@@ -615,7 +616,7 @@ package struct ControlState: Sendable {
     /// Whether all members write snapshots and can begin from them.
     private var readsSnapshots: Bool { member(below: WireVersions.snapshots) == nil }
 
-    /// Records may be deleted if every start that is possible from now on begins behind them.
+    /// Accepts the deletion of records if every start that is possible from now on begins after them.
     private mutating func trim(_ trim: ControlRecord.Trim) -> Verdict {
         if let refusal = refusal(author: trim.author) { return refusal }
         guard let below = Frontier(token: trim.below), !below.offsets.isEmpty else {
@@ -650,7 +651,8 @@ package struct ControlState: Sendable {
                 topic.tables[index].highest = (table.highest ?? [:]).merging([number: time]) { $1 }
             }
             topic.trimmed[number] = end
-            // Of tables without keys that nobody reads yet, what is left are the rows. Later views begin with them.
+            // If nobody reads the topic yet, the rows of its tables without keys are just the records that are left.
+            // Later views begin with those.
             if readers(ofTopic: topic.plan.name).isEmpty {
                 for index in topic.tables.indices where topic.tables[index].schema.primaryKey.isEmpty {
                     topic.tables[index].start[number] = max(topic.tables[index].start[number] ?? 0, end)

@@ -260,7 +260,7 @@ package enum StateChunks {
 }
 
 extension ControlState {
-    /// Whether a compacted state in chunks would spare the log so many bytes.
+    /// Whether a compacted state in chunks would save the log at least `bytes`.
     package func isFoldDue(after bytes: Int) -> Bool {
         isComplete && chunks.excess(relations: catalog.relations.count) >= bytes
     }

@@ -19,7 +19,8 @@ extension [CatalogOperation] {
         deployments.contains { $0.relation.columns.contains { $0.modifier?.upstreamType != nil } }
     }
 
-    /// The same operations, but new tables have the reading rules that nodes before ``WireVersions/safeDefaults`` know.
+    /// These operations, with new tables limited to the reading rules that nodes before ``WireVersions/safeDefaults``
+    /// know.
     package var withFormerRules: [CatalogOperation] {
         map { operation in
             guard case .create(var deployment) = operation, var table: TableSchema = deployment.relation.schema else {

@@ -76,9 +76,9 @@ package struct CoordinatorDecisions: Sendable {
         package struct Member: Sendable, Equatable {
             package var node: NodeID
             package var status: MemberStatus
-            /// When it last answered a probe of this node itself. nil if it never did.
+            /// When the member last answered one of this node's own probes, or nil if it never did.
             package var answered: Instant?
-            /// Whether its process seems to have ended.
+            /// Whether the member's process seems to have ended.
             package var isGone: Bool
             package var report: SelfReport
 

@@ -65,7 +65,7 @@ struct Backfill: Sendable {
     /// The last epoch whose changes the imports have given.
     private var imported: Epoch?
     private var tableRows = ImportedCount()
-    /// Whether it has run a step after which nothing more can come.
+    /// Whether the backfill has run a step after which nothing more can come.
     private(set) var hasClosed: Bool = false
     /// When the progress was last published.
     private var told: Instant?
@@ -123,7 +123,7 @@ struct Backfill: Sendable {
     var reports: SourceReports { replay.reports }
     /// The frontier names of the topics that it reads.
     var topics: [String] { setup.sources.map(\.name) }
-    /// Whether it computes the views that it reads itself.
+    /// Whether the backfill computes its own copies of the views that it reads.
     var hasCopies: Bool { setup.copies != nil }
 
     /// The names under which the backfill's progress is published and its checkpoints are kept.
@@ -264,7 +264,7 @@ struct Backfill: Sendable {
         replay.step > 1 && tableRows.left == 0 && replay.cursor.lag(to: head.frontier) <= Delta.rowsMax
     }
 
-    /// Whether it needs another step before its result can be used.
+    /// Whether the backfill needs another step before its result can be used.
     func isBehind(_ head: EpochDriver.Committed) -> Bool {
         guard aborted == nil, case .head = end else { return false }
         return replay.cursor.lag(to: head.frontier) > 0 || hasCopies && replay.clock != head.clock

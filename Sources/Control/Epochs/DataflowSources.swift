@@ -35,7 +35,7 @@ package struct DataflowSources: Sendable {
     var touched: Set<String>?
     /// Whether the frontier may have topics that nothing reads any more.
     var mayHaveUnread: Bool = true
-    /// By topic, the ends of the records that new tables find in it.
+    /// The end offsets that each topic had when a new table was about to be created on it.
     private var found: [String: [TopicPartition: Int64]] = [:]
 
     mutating func open(_ topics: [String]) {

@@ -19,7 +19,7 @@ package struct RecoveryStep: Sendable, Hashable, Codable {
     }
 
     package var step: Kind
-    /// How long it took. If it is under way, how long it has taken so far.
+    /// How long the step took or, if it is under way, how long it has taken so far.
     package var microseconds: Int64
 
     package init(step: Kind, microseconds: Int64) {

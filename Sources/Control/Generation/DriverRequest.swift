@@ -47,7 +47,7 @@ extension DriverRequest: Codable {
         var snapshot: Bool?
         var isDamaged: Bool?
         var askedOf: Incarnation?
-        /// nil if `deployments` and `drops` say the same.
+        /// The change's operations, or nil if `deployments` and `drops` say the same.
         var operations: [CatalogOperation]?
         var access: [AccessOperation]?
         var history: HistoryLink?

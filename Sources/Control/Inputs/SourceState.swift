@@ -74,7 +74,7 @@ extension ControlState {
 }
 
 extension ControlState.Topic {
-    /// Whether its source has yet to complete its first load.
+    /// Whether the topic's source has yet to complete its first load.
     package var awaitsFirstLoad: Bool { source?.loadedAt == nil && tables.contains { $0.schema.hasLoadPhase == true } }
 
     package func phase(ofTask index: Int) -> SourcePhase {

@@ -117,7 +117,7 @@ extension ControlState {
 }
 
 extension Relation {
-    /// Whether it is a table's new version with columns for which the former version's rows have no values.
+    /// Whether this is a table's new version with columns for which the former version's rows have no values.
     var addsColumns: Bool { inheritance?.sameColumns?.contains(nil) == true }
 }
 

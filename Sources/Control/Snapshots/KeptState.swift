@@ -64,7 +64,7 @@ extension ControlState {
     package func obstacle(toFollowing sink: Relation) -> String? {
         guard let inputs = sink.history?.inputs, let input = inputs.last, seeds(of: input) == nil,
             !sink.inheritsAllState,
-            // Its last batch may be of an earlier input, and no snapshot of this one shows that.
+            // The sink's last batch may come from an earlier input, which no snapshot of this input shows.
             let table = cutTable(neededBy: input.nodes, catalog)
                 ?? (!inputs.dropLast().allSatisfy(hasAllRecords)
                     ? (tables(under: sink.id).map(\.id) + catalog.ordered.map(\.id)).first(where: isCut) : nil)

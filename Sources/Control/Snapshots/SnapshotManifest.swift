@@ -67,7 +67,7 @@ package struct SnapshotManifest: Hashable, Sendable, Codable {
     /// of the version that it borrowed from.
     package func keeps(_ relation: Relation) -> Bool { has(relation) || loans?[relation.id] != nil }
 
-    /// Per worker, the files with its state: the newest first.
+    /// For each worker, the files with its state, the newest first.
     package var stateFiles: [[String]] {
         (0..<workers).map { worker in
             files.compactMap { epoch in
@@ -126,7 +126,7 @@ extension SnapshotManifest {
 
 /// What a start needs of a snapshot besides the workers' files.
 package struct SnapshotContent: Hashable, Sendable, Codable {
-    /// Per vnode the number of the worker that had it.
+    /// For each vnode, the number of the worker that had it.
     package var owners: [Int32] = []
     /// What was read of each partition, for each table.
     package var reports: [SourceReport]

@@ -17,6 +17,7 @@ package struct SnapshotStart: Sendable {
     /// have paused.
     package private(set) var handover: Handover?
 
+    /// Checks that a generation can begin with a snapshot, and works out which relations it restores.
     /// - Parameters:
     ///   - owners: per vnode, the number of the worker that has it now.
     ///   - clock: the last tick below the last recorded epoch's frontier.

@@ -7,7 +7,7 @@ package struct LatencyHistogram: Sendable, Hashable, Codable {
     package private(set) var sum: Int64 = 0
 
     private static let bucketCount = 132
-    /// One day. Longer durations count as this.
+    /// The longest duration that is counted, which is one day. Longer durations count as one day.
     private static let valueMax: Int64 = 86_400_000_000
 
     package init() {}
