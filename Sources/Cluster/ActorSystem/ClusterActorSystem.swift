@@ -12,8 +12,8 @@ package enum ActorTermination: Sendable, Equatable {
 /// control calls use it, never rows. A node creates one system with its table of methods, adds it to the transport with
 /// ``install(in:)``, and creates its actors with ``named(_:_:)``.
 ///
-/// - An actor's name (``ClusterActorID``) includes its node's incarnation. A call to an ended incarnation fails as `stale`: at the
-///   caller if it knows, otherwise at the node.
+/// - An actor's name (``ClusterActorID``) includes its node's incarnation. A call to an ended incarnation fails as
+///   `stale`: at the caller if it knows, otherwise at the node.
 /// - Only methods and errors in the ``ActorMethodTable`` can cross the wire.
 /// - A call takes at most the time of ``withTimeout(_:_:)``, 10 seconds by default. If the caller's task is cancelled,
 ///   so is the method's.
@@ -57,8 +57,8 @@ package final class ClusterActorSystem: DistributedActorSystem, Sendable {
     /// This node, in its present incarnation.
     package var node: NodeID { directory.node }
 
-    /// Sets the new incarnation after the node has joined. Existing actors keep the old incarnation in their names, but are reached
-    /// under the new one.
+    /// Sets the new incarnation after the node has joined. Existing actors keep the old incarnation in their names, but
+    /// are reached under the new one.
     package func setNode(_ node: NodeID) { directory.node = node }
 
     /// Adds the route that serves calls from other nodes to the transport.

@@ -36,7 +36,8 @@ package struct WireVersions: Hashable, Sendable, Codable, CustomStringConvertibl
     /// What a node must speak to read a compacted state in chunks.
     package static let stateChunks: Int = 10
 
-    /// What a node must speak to exchange rows over one resumable stream for each pair of nodes, with any number of vnodes.
+    /// What a node must speak to exchange rows over one resumable stream for each pair of nodes, with any number of
+    /// vnodes.
     package static let nodeStreams: Int = 10
 
     /// What a node must speak to know the topics that no table reads.

@@ -1,8 +1,8 @@
 /// What a node thinks of a member.
 ///
-/// Claims about one incarnation have an order: alive(r) < suspect(r) < dead(r) < alive(r + 1) < …, where r counts the member's
-/// objections. `left` ends an incarnation. A node considers a member dead only after its own time-out, or if it is
-/// ``Member/isGone``. Other nodes can only make it suspect the member.
+/// Claims about one incarnation have an order: alive(r) < suspect(r) < dead(r) < alive(r + 1) < …, where r counts the
+/// member's objections. `left` ends an incarnation. A node considers a member dead only after its own time-out, or if
+/// it is ``Member/isGone``. Other nodes can only make it suspect the member.
 ///
 /// ```
 /// alive ──probe failed──► suspect ──time-out──► dead

@@ -8,7 +8,8 @@ internal import Binary
 /// │ claims u16 × (node, refutation u32, status u8, accuser name) │ fields u8 × (tag u8, length u16, bytes)
 /// node: name, incarnation i64
 /// ```
-/// The field with the tag 2 is a ``SelfReport``. Later versions add fields at the end. Readers skip fields with unknown tags. These bytes can be decoded for ever.
+/// The field with the tag 2 is a ``SelfReport``. Later versions add fields at the end. Readers skip fields with unknown
+/// tags. These bytes can be decoded for ever.
 package enum MembershipCodec {
     package static let version: UInt8 = 1
     /// Longer messages are refused. 1 024 claims with the longest names fit.

@@ -48,8 +48,8 @@ package actor PeerDirectory {
         (datagrams, outbox) = AsyncStream.makeStream(bufferingPolicy: .bufferingOldest(Self.datagramsMax))
     }
 
-    /// Sets the current nodes with their addresses, and this node's incarnation. Connections that were made in another incarnation
-    /// are closed.
+    /// Sets the current nodes with their addresses, and this node's incarnation. Connections that were made in another
+    /// incarnation are closed.
     package func update(own: NodeID?, endpoints: [NodeID: Endpoint]) {
         if let own, self.own != own {
             self.own = own
@@ -72,8 +72,8 @@ package actor PeerDirectory {
     ///
     /// - Parameter isForStreams: use the connection for long-lived streams. They may use up all of its streams, so
     ///   calls on it could wait for ever.
-    /// - Throws: `unavailable` if the node is not listed, cannot be reached or has another incarnation, `refused` if the two
-    ///   nodes do not belong together.
+    /// - Throws: `unavailable` if the node is not listed, cannot be reached or has another incarnation, `refused` if
+    ///   the two nodes do not belong together.
     package func connection(
         to node: NodeID, for purpose: ConnectionPurpose, isForStreams: Bool = false
     ) async throws(CallError) -> PeerConnection {

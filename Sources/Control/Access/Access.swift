@@ -156,7 +156,8 @@ package struct Access: Hashable, Sendable, Codable {
     package private(set) var rowSecurity: [String: RowSecurity]?
     /// The default privileges and settings of roles, or nil until a role has had any.
     package private(set) var defaults: RoleDefaults?
-    /// Set once an application's provider was dropped. Its pages may still be open, and must not find a node without log-ins.
+    /// Set once an application's provider was dropped. Its pages may still be open, and must not find a node without
+    /// log-ins.
     private var hasServedApplication: Bool?
 
     package init() {}
@@ -328,8 +329,8 @@ package struct Access: Hashable, Sendable, Codable {
         }
     }
 
-    /// A relation that has no version while a release builds it again keeps its rights. They go to the new version, or end
-    /// with the release.
+    /// A relation that has no version while a release builds it again keeps its rights. They go to the new version, or
+    /// end with the release.
     mutating func follow(_ release: Release, _ catalog: CatalogState) {
         let still: [Int: Relation] = release.absentRelations
         let before: [Int: Relation] = catalog.releases[release.number]?.absentRelations ?? [:]

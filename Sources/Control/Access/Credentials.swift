@@ -150,7 +150,8 @@ private func sha256(_ bytes: [UInt8]) -> [UInt8] {
 private func randomBytes(_ count: Int) -> [UInt8] { (0..<count).map { _ in UInt8.random(in: .min ... .max) } }
 
 extension String {
-    /// Whether these statements may have a password, a token or the condition of an erasure, and so must be neither shown nor kept.
+    /// Whether these statements may have a password, a token or the condition of an erasure, and so must be neither
+    /// shown nor kept.
     package var mayHoldSecret: Bool {
         let words: [Substring] = lowercased().split { !$0.isLetter }
         if zip(words, words.dropFirst()).contains(where: { $0 == "erase" && $1 == "from" }) { return true }

@@ -60,14 +60,15 @@ extension Policy {
         return connectors.demands(of: target.connector, target.options)
     }
 
-    /// Why a source must pause. One source may feed the tables of several owners, and goes on while one of them may use it.
+    /// Why a source must pause. One source may feed the tables of several owners, and goes on while one of them may use
+    /// it.
     package func lackOfUsage(bySourceOf tables: [RelationID]) -> String? {
         let lacks: [String] = tables.compactMap { catalog[$0].flatMap(lackOfUsage) }
         return lacks.count == tables.count ? lacks.first : nil
     }
 
-    /// What the owner of one of the ``closedRelations`` lacks, if this relation is that one or is made of it. The view of
-    /// an administrator may read such a relation, as it may read anything.
+    /// What the owner of one of the ``closedRelations`` lacks, if this relation is that one or is made of it. The view
+    /// of an administrator may read such a relation, as it may read anything.
     func lackOfOwner(below id: RelationID, _ catalog: CatalogState) -> String? {
         let closed: [RelationID: String] = closedRelations
         guard !closed.isEmpty else { return nil }

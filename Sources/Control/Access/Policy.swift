@@ -32,7 +32,8 @@ package struct SessionFacts: Hashable, Sendable {
 
     package init() {}
 
-    /// Values are compared by their bytes. Swift's own `==` takes some different texts for equal, and so one tenant for another.
+    /// Values are compared by their bytes. Swift's own `==` takes some different texts for equal, and so one tenant for
+    /// another.
     package static func == (first: SessionFacts, second: SessionFacts) -> Bool {
         first.role == second.role && first.settings.count == second.settings.count
             && first.settings.allSatisfy { second.settings[$0.key]?.utf8.elementsEqual($0.value.utf8) == true }

@@ -1,8 +1,8 @@
 package import Actors
 package import Dataflow
 
-/// The error of a sink, a source or a recorded function may quote a row, or repeat what another system has said about one.
-/// Operators manage these connectors, but may not read their rows.
+/// The error of a sink, a source or a recorded function may quote a row, or repeat what another system has said about
+/// one. Operators manage these connectors, but may not read their rows.
 extension Rights {
     /// How the reasons begin for which a connector pauses because of its owner's rights.
     package static let pausePrefix: String = "it runs with the rights of its owner"

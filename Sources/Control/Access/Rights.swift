@@ -504,8 +504,8 @@ extension Policy {
         return nil
     }
 
-    /// The owner of the relation, or of a view below it, who may not read the past of an input. Without this check, anybody
-    /// could read the past of a table through a view of their own.
+    /// The owner of the relation, or of a view below it, who may not read the past of an input. Without this check,
+    /// anybody could read the past of a table through a view of their own.
     fileprivate func ownerWithoutHistory(below id: RelationID, _ catalog: CatalogState) -> String? {
         var open: [RelationID] = [id]
         var seen: Set<RelationID> = []

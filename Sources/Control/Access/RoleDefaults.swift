@@ -272,8 +272,9 @@ extension Relation {
 }
 
 extension Policy {
-    /// The stored settings with which a client's sessions begin. Of two with one name, the later one wins. As in PostgreSQL,
-    /// those of the roles that the user is a member of do not count, and a `role` that the user cannot take is left out.
+    /// The stored settings with which a client's sessions begin. Of two with one name, the later one wins. As in
+    /// PostgreSQL, those of the roles that the user is a member of do not count, and a `role` that the user cannot take
+    /// is left out.
     package func storedSettings(for client: Client, now: Int64) -> [StoredSetting] {
         guard let all: [String: [StoredSetting]] = access.defaults?.settings, !all.isEmpty,
             let rights: Rights = rights(of: client.identity, now: now)

@@ -25,10 +25,11 @@ package enum AssignmentPlanner {
     /// The assignment of generation `previous + 1`. `candidates` must not be empty.
     ///
     /// Under a `load`, see ``Balance``. Without one, or under a light one,
-    /// every worker gets ⌊vnodes / workers⌋ or ⌈vnodes / workers⌉ vnodes. While a node's incarnation goes on, its workers keep their
-    /// vnodes, up to their share. So only vnodes without an owner or above a share move. If some workers get one vnode
-    /// more than others, it is those that own more now. Tasks stay where they are, unless their node is gone or runs
-    /// two more tasks than another. Only the first assignment needs to be told the number of `vnodes`.
+    /// every worker gets ⌊vnodes / workers⌋ or ⌈vnodes / workers⌉ vnodes. While a node's incarnation goes on, its
+    /// workers keep their vnodes, up to their share. So only vnodes without an owner or above a share move. If some
+    /// workers get one vnode more than others, it is those that own more now. Tasks stay where they are, unless their
+    /// node is gone or runs two more tasks than another. Only the first assignment needs to be told the number of
+    /// `vnodes`.
     package static func plan(
         candidates: [Candidate], tasks: [String], previous: Assignment?, start: StartingPoint,
         vnodes: Int = Assignment.vnodes, load: ClusterLoad? = nil
@@ -53,8 +54,8 @@ package enum AssignmentPlanner {
 
     /// The assignment after a failure, for nodes that all have work in `previous`.
     ///
-    /// Each worker keeps its vnodes, and takes lost ones in proportion to those. The plan needs no measurement, so each node
-    /// can compute it beforehand and fetch the state that it would get.
+    /// Each worker keeps its vnodes, and takes lost ones in proportion to those. The plan needs no measurement, so each
+    /// node can compute it beforehand and fetch the state that it would get.
     package static func planRecovery(
         survivors: [Candidate], tasks: [String], previous: Assignment, start: StartingPoint
     ) -> Assignment {

@@ -4,7 +4,8 @@ package import Cluster
 /// A model of how full the nodes and how busy the workers would be under an assignment of vnodes. ``improve()`` finds a
 /// better assignment with few moves.
 ///
-/// The cost of an assignment is the sum of the fourth powers of these shares. So the scarcer of memory and time decides.
+/// The cost of an assignment is the sum of the fourth powers of these shares. So the scarcer of memory and time
+/// decides.
 package struct Balance: Sendable {
     private struct Node {
         let id: NodeID

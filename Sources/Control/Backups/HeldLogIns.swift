@@ -1,5 +1,6 @@
-/// The ways to log in that a restored or copied log has brought along. Any of them may have been revoked in the original
-/// since, so they stay off until an operator resumes them. Those that are made later work at once. This is a stored format.
+/// The ways to log in that a restored or copied log has brought along. Any of them may have been revoked in the
+/// original since, so they stay off until an operator resumes them. Those that are made later work at once. This is a
+/// stored format.
 package struct HeldLogIns: Sendable, Equatable, Codable {
     /// When each user was created, by name. That tells it from a later user of the same name.
     private var users: [String: Int64] = [:]

@@ -6,8 +6,8 @@ internal import Dataflow
 package struct Holds: Sendable, Equatable {
     /// Why each sink or source stays stopped, by its sequence number.
     package var reasons: [Int64: String] = [:]
-    /// Why no sink writes to each of these targets, by ``SinkDefinition/place``. That holds for later sinks too, such as the one
-    /// that a release makes for another format.
+    /// Why no sink writes to each of these targets, by ``SinkDefinition/place``. That holds for later sinks too, such
+    /// as the one that a release makes for another format.
     package var targets: [String: String] = [:]
     /// Why each capture stays stopped, by ``SourceGroup/id``. That outlasts the versions of its tables, and their drop.
     package var captures: [String: String] = [:]
@@ -60,7 +60,8 @@ extension ControlState {
         return Dictionary(uniqueKeysWithValues: tables.map { ($0.sequence, $0.name) })
     }
 
-    /// The sources that use up what they read, as from a slot or a queue: the names of their tables, by ``SourceGroup/id``.
+    /// The sources that use up what they read, as from a slot or a queue: the names of their tables, by
+    /// ``SourceGroup/id``.
     package var holdableCaptures: [String: [String]] {
         let groups: [SourceGroup] = sourceGroups.filter { group in
             group.members.contains { connectors.kind(named: $0.schema.connector) is any ConsumingConnector }

@@ -3,8 +3,8 @@ package import Log
 
 /// A decision about nodes, leadership or placement.
 ///
-/// `author` is the incarnation that appended the record. If that incarnation has ended when the record is folded, the record is
-/// refused. So nothing counts that a removed node still appends.
+/// `author` is the incarnation that appended the record. If that incarnation has ended when the record is folded, the
+/// record is refused. So nothing counts that a removed node still appends.
 package indirect enum ClusterRecord: Hashable, Sendable {
     case found(Found)
     case join(Join)
@@ -39,8 +39,8 @@ package indirect enum ClusterRecord: Hashable, Sendable {
     /// A process wants to become a node. The record's offset is the incarnation of the node.
     package struct Join: Hashable, Sendable, Codable {
         package var name: NodeName
-        /// Identifies the data directory. A node with another directory can take over the name only after the old incarnation
-        /// was removed.
+        /// Identifies the data directory. A node with another directory can take over the name only after the old
+        /// incarnation was removed.
         package var directory: String
         /// A random text for each attempt to begin an incarnation. It makes duplicates visible.
         package var nonce: String

@@ -63,8 +63,8 @@ extension TableSchema {
         columns.compactMap(\.generated) + (lineage?.schemaVersions.flatMap(\.values) ?? [])
     }
 
-    /// Whether those call a function that came with ``WireVersions/safeDefaults``. A node of an earlier version does not
-    /// look for unknown functions there, so only the version of the change keeps it from accepting the table.
+    /// Whether those call a function that came with ``WireVersions/safeDefaults``. A node of an earlier version does
+    /// not look for unknown functions there, so only the version of the change keeps it from accepting the table.
     var computesWithNewFunctions: Bool {
         func callsNewFunction(_ value: Expression) -> Bool {
             if case .call(let key, _, _) = value {

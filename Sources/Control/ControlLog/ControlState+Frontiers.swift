@@ -5,7 +5,8 @@ package import Log
 
 /// Which topics the offsets of a frontier belong to.
 ///
-/// Epochs forget a topic once no table reads it. It may then be deleted, and another one of its name begins at offset 0.
+/// Epochs forget a topic once no table reads it. It may then be deleted, and another one of its name begins at offset
+/// 0.
 extension ControlState {
     /// The topic with this ``Topic/frontierName``.
     package func topic(inFrontiers name: String) -> Topic? {

@@ -1,8 +1,8 @@
 internal import Actors
 package import Dataflow
 
-/// A topic is deleted in two changes. The first marks it, while no table reads it. Then any node deletes it, and the second
-/// change frees its name. So a crash leaves nothing half deleted, and no new table gets the old records.
+/// A topic is deleted in two changes. The first marks it, while no table reads it. Then any node deletes it, and the
+/// second change frees its name. So a crash leaves nothing half deleted, and no new table gets the old records.
 extension ControlState {
     /// Whether a table reads this topic of the log.
     package func reads(stored topic: String) -> Bool { topics[topic]?.plan.origin.isStored == true }

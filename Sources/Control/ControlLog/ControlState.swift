@@ -43,7 +43,8 @@ package struct ControlState: Sendable {
     package private(set) var suspended: [RelationID: Suspension] = [:]
     /// The value of ``calledPlugins``.
     package private(set) var neededPlugins: Set<String> = []
-    /// For each view, the last crash in its operators, or two at the same records. After two, the next driver suspends it.
+    /// For each view, the last crash in its operators, or two at the same records. After two, the next driver suspends
+    /// it.
     package private(set) var crashes: [RelationID: [CrashRecord]] = [:]
     /// The last changes that gave a name to a relation that had to be built first. A compacted state lacks them.
     package private(set) var switches: [NameSwitch] = []
@@ -51,8 +52,8 @@ package struct ControlState: Sendable {
     package private(set) var snapshots: [SnapshotManifest] = []
     /// The offset of the last accepted compacted state, if there is one.
     package private(set) var foldedAt: Int64?
-    /// Records below this offset are no longer needed: an accepted compacted state replaces them, and a second one follows
-    /// it. So a reader that is between the two can go on.
+    /// Records below this offset are no longer needed: an accepted compacted state replaces them, and a second one
+    /// follows it. So a reader that is between the two can go on.
     package private(set) var trimmable: Int64?
     /// The compacted states in chunks, and what has followed them.
     package private(set) var chunks = StateChunks.Tally()

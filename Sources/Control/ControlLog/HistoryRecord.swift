@@ -14,9 +14,10 @@ package struct HistoryLink: Hashable, Sendable, Codable {
 
 /// What one change has done to definitions. This is a stored format.
 ///
-/// A session appends this record first, and then asks for the change with a link to it. The control log's state keeps only
-/// the link of the last accepted change, and each record links to the one before. So the history has exactly the changes
-/// that were accepted: no link leads to the record of a change that has failed. A large change takes several records.
+/// A session appends this record first, and then asks for the change with a link to it. The control log's state keeps
+/// only the link of the last accepted change, and each record links to the one before. So the history has exactly the
+/// changes that were accepted: no link leads to the record of a change that has failed. A large change takes several
+/// records.
 package struct HistoryRecord: Hashable, Sendable, Codable {
     package enum Cause: String, Sendable, Codable {
         case statement, release, rollback

@@ -273,8 +273,8 @@ package struct ClusterNode: Sendable {
                 context.effects.append(.append(record))
             case .began(let node):
                 membership = Membership(own: node, settings: settings.membership, now: context.now)
-                // Heartbeats and questions between two incarnations were for nobody, and an old question may have been answered
-                // since.
+                // Heartbeats and questions between two incarnations were for nobody, and an old question may have been
+                // answered since.
                 decisions = CoordinatorDecisions(settings: settings.decisions, now: context.now)
                 context.effects.append(.began(node))
             case .ended(let node):

@@ -2,7 +2,8 @@ internal import Cluster
 internal import Dataflow
 internal import Log
 
-/// Gives the work to the nodes. After a failure, a new generation begins from a snapshot. Any other change is a ``Move``.
+/// Gives the work to the nodes. After a failure, a new generation begins from a snapshot. Any other change is a
+/// ``Move``.
 extension CoordinatorDecisions {
     /// Each new view may need another generation before its rows can move. This many are enough for one move.
     private static let handoversMax: Int = 6
@@ -99,8 +100,8 @@ extension CoordinatorDecisions {
             vnodes: facts.cluster.vnodeCount, load: watch.reason == nil ? watch.load?.withoutLightWork : watch.load)
     }
 
-    /// Moves only the lost vnodes, because the nodes have fetched the state for that plan. During a move, or if a node has no work yet,
-    /// all vnodes are planned anew.
+    /// Moves only the lost vnodes, because the nodes have fetched the state for that plan. During a move, or if a node
+    /// has no work yet, all vnodes are planned anew.
     private func planRecovery(for chosen: [ClusterState.Registration], _ facts: Facts) -> Assignment {
         guard let previous: Assignment = facts.cluster.assignment, facts.cluster.move == nil,
             chosen.allSatisfy({ !previous.vnodes(of: $0.node).isEmpty })

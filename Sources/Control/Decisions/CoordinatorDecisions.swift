@@ -379,8 +379,8 @@ package struct CoordinatorDecisions: Sendable {
         return others.count >= 2 && dead * 2 > others.count
     }
 
-    /// Whether none of at least two other incarnations has answered this node for a long time. Its own connection may fail in
-    /// one direction. The incarnations that it removes come back, so most of them never look dead to it.
+    /// Whether none of at least two other incarnations has answered this node for a long time. Its own connection may
+    /// fail in one direction. The incarnations that it removes come back, so most of them never look dead to it.
     private func isUnanswered(_ facts: Facts, now: Instant) -> Bool {
         guard let leadingSince, facts.cluster.registrations.count > 2 else { return false }
         var newest = leadingSince
@@ -512,8 +512,8 @@ package struct CoordinatorDecisions: Sendable {
         }
     }
 
-    /// Keeps the control log short. If another record overtakes a compacted state, the state is not accepted and is made
-    /// again.
+    /// Keeps the control log short. If another record overtakes a compacted state, the state is not accepted and is
+    /// made again.
     private mutating func shorten(_ facts: Facts, now: Instant, into effects: inout [Effect]) {
         if let offset = facts.controlState.trimmable, offset > trimmed {
             trimmed = offset

@@ -13,7 +13,8 @@ extension CoordinatorDecisions.Facts {
         var sick: [NodeID: String] = [:]
         let possible: SelfReport.Duties = living.reduce([]) { $0.union($1.report.passing) }
         for member in living {
-            // A working node is sick only if another one can do what it fails at. For a node without work, its own report is enough.
+            // A working node is sick only if another one can do what it fails at. For a node without work, its own
+            // report is enough.
             let failing: SelfReport.Duties = member.report.failing
             sick[member.node] = (isWorking(member.node) ? failing.intersection(possible) : failing).trouble
         }

@@ -41,11 +41,13 @@ package struct NodeLifecycle: Sendable {
     package struct Settings: Sendable, Equatable {
         /// An append is repeated if it has not been read back after this time.
         package var appendTimeout: Int64 = 1_500_000
-        /// How long to wait after the end of an incarnation before the next begins. It doubles each time up to ``rejoinMost``,
-        /// and starts over once an incarnation has lasted that long. So an unstable node costs the others little.
+        /// How long to wait after the end of an incarnation before the next begins. It doubles each time up to
+        /// ``rejoinMost``, and starts over once an incarnation has lasted that long. So an unstable node costs the
+        /// others little.
         package var rejoinFirst: Int64 = 100_000
         package var rejoinMost: Int64 = 5_000_000
-        /// A node that wants to leave does so after this time, even if it still owns something. Its process stops soon after.
+        /// A node that wants to leave does so after this time, even if it still owns something. Its process stops soon
+        /// after.
         package var drainTimeout: Int64 = 20_000_000
         /// If a node has not read the log for this long, it answers nothing, because its knowledge may be out of date.
         package var lease: Int64 = 5_000_000
@@ -158,8 +160,8 @@ package struct NodeLifecycle: Sendable {
                 phase = .gone
                 effects.append(.left)
             } else if now >= retry {
-                // The name has had another incarnation since. Maybe it came from this very record and ended before it was
-                // read. Then the record is used up.
+                // The name has had another incarnation since. Maybe it came from this very record and ended before it
+                // was read. Then the record is used up.
                 let isSpent = cluster.newest(name) != expected
                 join(nonce: isSpent ? Self.nonce(using: &rng) : nonce, cluster, now: now, into: &effects)
             }

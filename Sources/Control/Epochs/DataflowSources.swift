@@ -72,7 +72,8 @@ package struct DataflowSources: Sendable {
         pass.effects.append(.sourceStopped(topic: topic, source))
     }
 
-    /// Takes over the main dataflow's failures. If a step was shorter than planned, the topic's readers lose their rows.
+    /// Takes over the main dataflow's failures. If a step was shorter than planned, the topic's readers lose their
+    /// rows.
     mutating func take(_ stepReports: [StepReport], _ pass: inout Pass) {
         for report in stepReports {
             for (partition, failure) in report.failures.sorted(by: { $0.key < $1.key }) {

@@ -74,11 +74,13 @@ extension EpochDriver {
         case save(SnapshotManifest, SnapshotContent)
         /// Have the workers write a backfill's state, without a record in the control log. Answer: `checkpointed`.
         case checkpoint(DataflowID, Checkpoint, SnapshotContent)
-        /// Give the handover to all nodes, if there is one. Then append to the control log, and read it back. Answer: `moveNoted`.
+        /// Give the handover to all nodes, if there is one. Then append to the control log, and read it back. Answer:
+        /// `moveNoted`.
         case noteMove(ClusterRecord.Moved, Handover?)
         /// Become the only writer of the sink's log. Answer: `sinkOpened`.
         case openSink(SinkDefinition)
-        /// Write the changes of a sink that the main dataflow has since an epoch, with the log that was opened last.  Answer: `sinkEnded`.
+        /// Write the changes of a sink that the main dataflow has since an epoch, with the log that was opened last.
+        /// Answer: `sinkEnded`.
         case runSink(SinkDefinition, since: Epoch)
 
         // No event answers the effects below.

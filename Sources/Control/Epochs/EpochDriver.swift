@@ -336,7 +336,8 @@ package struct EpochDriver: Sendable {
         pass.effects.append(.command(.run(plan), id))
     }
 
-    /// Between two epochs, brings a backfill to the main dataflow's frontier. Then the pipeline says what becomes of it.
+    /// Between two epochs, brings a backfill to the main dataflow's frontier. Then the pipeline says what becomes of
+    /// it.
     private mutating func close(_ id: DataflowID, _ pass: inout Pass) {
         if dataflow.backfills[id]?.isBehind(dataflow.head) == true {
             phase = .closing(id)

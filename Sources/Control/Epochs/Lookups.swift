@@ -47,8 +47,8 @@ struct Lookups: Sendable {
 extension [SinkStop] {
     /// Returns these stops, adjusted for a replay that looks up `tables`.
     ///
-    /// A stop knows only the offsets of the topics that its sinks read. Its events must still find their rows, so the other
-    /// tables that are looked up are read as far as the next stop that needs them exactly, or else to the `end`.
+    /// A stop knows only the offsets of the topics that its sinks read. Its events must still find their rows, so the
+    /// other tables that are looked up are read as far as the next stop that needs them exactly, or else to the `end`.
     func reading(ahead tables: Set<RelationID>, until end: Frontier, _ controlState: ControlState) -> [SinkStop] {
         var stops: [SinkStop] = self
         for topic in controlState.topics(of: tables) {

@@ -1,8 +1,9 @@
 internal import Actors
 internal import Dataflow
 
-/// Remembers how far a table had read before its records began to have a field for which it has no column. A version that adds
-/// such a column need not read the earlier records. A new generation knows only the fields that come after its snapshot.
+/// Remembers how far a table had read before its records began to have a field for which it has no column. A version
+/// that adds such a column need not read the earlier records. A new generation knows only the fields that come after
+/// its snapshot.
 struct NewFieldOffsets: Sendable {
     /// By table and by the field's name in lower case, the table's reports before the first record with that field.
     private var reportsBefore: [RelationID: [String: [SourceReport]]] = [:]

@@ -31,7 +31,8 @@ package struct CommitNotice: Sendable, Codable, Hashable {
     package var switching: Set<Int64>?
     /// The views that an expectation holds at an earlier epoch, or nil if there are none.
     package var holds: [ViewHold]?
-    /// The owners of the vnodes at the epoch. nil if none has moved in this generation, or since the notice that ``changes`` add to.
+    /// The owners of the vnodes at the epoch. nil if none has moved in this generation, or since the notice that
+    /// ``changes`` add to.
     package var owners: [Int32]?
     package var split: VNode.Split?
     /// For each member, the last entry that the copy of its shards needs for this epoch. nil if there are no copies.

@@ -25,7 +25,8 @@ extension ControlState {
         {
             table.options["newest_by"] = table.columns[column].name
         }
-        // Such a connector stores only the columns that it is asked for, and the other version of a release needs its own.
+        // Such a connector stores only the columns that it is asked for, and the other version of a release needs its
+        // own.
         for other in topic.tables.map(\.schema) where other.id != table.id && connectors.copiesTables(table) {
             // A renamed column is read under its other name.
             var known: Set<String> = Set(table.columns.map(\.name)).union((table.lineage?.fields.aliases ?? [:]).keys)

@@ -3,8 +3,8 @@ package import Cluster
 internal import Dataflow
 package import Log
 
-/// How complete a topic is that a source fills, according to the control log. Every node has it, so every node marks the
-/// same answers as stale. See docs/decisions/0132-phases-of-sources.md.
+/// How complete a topic is that a source fills, according to the control log. Every node has it, so every node marks
+/// the same answers as stale. See docs/decisions/0132-phases-of-sources.md.
 package struct SourceState: Hashable, Sendable, Codable {
     /// The phase of each of the source's tasks.
     package var tasks: [SourcePhase]

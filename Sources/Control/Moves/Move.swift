@@ -6,7 +6,8 @@ extension WireVersions {
     package static let moves: Int = 12
 }
 
-/// A change of the assignment that is under way while epochs run. The coordinator plans it, and the driver carries it out.
+/// A change of the assignment that is under way while epochs run. The coordinator plans it, and the driver carries it
+/// out.
 package struct Move: Hashable, Sendable, Codable {
     /// The offset of the record that planned the move.
     package var number: Int64

@@ -24,7 +24,8 @@ package struct Activation: Sendable {
     var versions: [RelationID: RelationID]?
     /// The catalog right after the record.
     let catalog: CatalogState
-    /// For a sink: the dataflow that has left changes for it, and how far these reach. Without a dataflow, a checkpoint has them.
+    /// For a sink: the dataflow that has left changes for it, and how far these reach. Without a dataflow, a checkpoint
+    /// has them.
     var departed: (dataflow: DataflowID?, progress: Resumption.Progress)?
     /// See ``Deployment/partialBackfill``.
     var slice: PartialBackfill?

@@ -11,8 +11,8 @@ package struct ActiveSinks: Sendable {
     /// ```
     /// opening ──► resting ──the main dataflow has it──► running ──its input goes──► stopping ──► opening
     /// ```
-    /// Opening a sink's log fences all who wrote to it. So while a sink rests, its last batch is known for certain, and it
-    /// can be built again from that.
+    /// Opening a sink's log fences all who wrote to it. So while a sink rests, its last batch is known for certain, and
+    /// it can be built again from that.
     package enum State: Sendable, Equatable {
         case opening
         case resting(last: SinkRecord?)
@@ -37,7 +37,8 @@ package struct ActiveSinks: Sendable {
     package private(set) var sinks: [SinkDefinition] = []
     /// Sinks that begin once a snapshot has them.
     package private(set) var awaitingSnapshot: Set<Int64> = []
-    /// Sinks whose last batch could not be read. No snapshot has them, because it would not know what they have written.
+    /// Sinks whose last batch could not be read. No snapshot has them, because it would not know what they have
+    /// written.
     private(set) var unreadable: Set<RelationID> = []
     /// By sink, the ``SinkInput/sequence`` of both ends of its last batch, when its log was last opened.
     private(set) var writtenInputs: [Int64: Set<Int64>] = [:]
@@ -226,7 +227,8 @@ package struct ActiveSinks: Sendable {
         return handover
     }
 
-    /// Whether the sink's operators are equivalents of the former input's, over tables that have accepted the same records so far.
+    /// Whether the sink's operators are equivalents of the former input's, over tables that have accepted the same
+    /// records so far.
     private func hasSameRows(
         _ sink: Relation, as input: SinkInput, _ dataflow: MainDataflow, _ controlState: ControlState
     ) -> Bool {
@@ -254,8 +256,8 @@ extension MainDataflow {
 }
 
 extension Recovery {
-    /// The sinks that read the clock, and of which the replay has not shown what they have written: the clock was ahead at
-    /// their stop, or went back between two stops.
+    /// The sinks that read the clock, and of which the replay has not shown what they have written: the clock was ahead
+    /// at their stop, or went back between two stops.
     func misledSinks(_ dataflow: MainDataflow, _ controlState: ControlState) -> Set<RelationID> {
         var sinks: [RelationID] = []
         var reached: Int64 = snapshot?.manifest.clock ?? .min

@@ -35,7 +35,8 @@ extension BackfillPlanner {
     /// The most records that a borrower reads again to fill added columns. With more, converting all rows is no slower.
     private static let rereadRecordsMax: Int64 = 1_000_000
 
-    /// The new version borrows the former one's rows. First it reads the newest records again, if some have a field for an added column.
+    /// The new version borrows the former one's rows. First it reads the newest records again, if some have a field for
+    /// an added column.
     private func borrow(_ nodes: [GraphNode], after succession: TableSuccession) -> Decision? {
         guard succession.agrees(below: dataflow.clock.frontier),
             var source: DataflowSetup.Source = source(after: succession),
@@ -71,7 +72,8 @@ extension BackfillPlanner {
     /// The fewest records for which a table waits for a snapshot. With fewer, reading them all again is quicker.
     private static let recordsWorthSnapshot: Int64 = 100_000
 
-    /// The table begins with its rows in a snapshot, or with those of its former version, and reads only the records behind these.
+    /// The table begins with its rows in a snapshot, or with those of its former version, and reads only the records
+    /// behind these.
     private func backfill(_ nodes: [GraphNode], of table: Relation, after succession: TableSuccession?) -> Decision? {
         guard let topic: ControlState.Topic = controlState.topics(of: [table.id]).first,
             succession != nil || topic.plan.origin.isStored,

@@ -169,7 +169,8 @@ struct BackfillPlanner {
         if all.contains(where: { if case .watermark = $0.kind { true } else { false } }) { return nil }
         guard all.allSatisfy({ !$0.kind.isLookup }) else { return nil }
         let read: Set<RelationID> = ImportPlan(for: new, catalog, reach: .tables).tables
-        // An index is copied while the main dataflow stands still. That pays only if it spares the log, and has the same rows.
+        // An index is copied while the main dataflow stands still. That pays only if it spares the log, and has the
+        // same rows.
         if !read.isEmpty, !read.contains(where: { catalog[$0]?.lostRows != nil || controlState.isCut($0) }),
             all.allSatisfy(\.kind.expiryTables.isEmpty),
             ImportPlan(for: new, catalog, reach: .tablesAndIndexes).tables.isEmpty

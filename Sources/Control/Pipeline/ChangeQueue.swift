@@ -106,7 +106,8 @@ struct ChangeQueue: Sendable {
         let change: Activation = addSuccessors(of: whole)
         // A sink that continues where another version has stopped is not built as a new sink.
         for part in separate(change.ids.filter { change.catalog[$0]?.history != nil }, from: change) {
-            // A view that takes the state of its former version needs a dataflow of its own, after its tables are there.
+            // A view that takes the state of its former version needs a dataflow of its own, after its tables are
+            // there.
             let others: [RelationID] = part.ids.filter { part.catalog[$0]?.schema == nil }
             waiting += others.contains { part.catalog[$0]?.inheritance != nil } ? separate(others, from: part) : [part]
         }

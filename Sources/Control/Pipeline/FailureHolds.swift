@@ -4,8 +4,9 @@ internal import Log
 
 /// Holds the views and sinks whose plans cannot tell which results a failed row could change. See ``FailureRule``.
 ///
-/// Workers tell with each step which of the watched relations have dead letters, so no epoch with such a row is ever shown. A hold
-/// follows from the dead letters alone. So nothing is recorded, and a new generation finds the same holds.
+/// Workers tell with each step which of the watched relations have dead letters, so no epoch with such a row is ever
+/// shown. A hold follows from the dead letters alone. So nothing is recorded, and a new generation finds the same
+/// holds.
 struct FailureHolds: Sendable {
     private(set) var holds: [ViewHold] = []
     /// The relations whose dead letters the workers must report. nil if there are none.

@@ -69,7 +69,8 @@ struct GraphChanges: Sendable {
 
     mutating func accept(_ change: Activation, _ dataflow: inout MainDataflow, _ pass: inout Pass) {
         pending.insert(change.version)
-        // Before it is open, the generation simply begins with the change. Relations that are dropped by then never begin.
+        // Before it is open, the generation simply begins with the change. Relations that are dropped by then never
+        // begin.
         guard inherited != nil else { return change.isDrop ? finish(change.version, nil, &dataflow, &pass) : () }
         switches.accept(change, &queue)
         // A release may need nothing but its epoch.
@@ -273,8 +274,8 @@ struct GraphChanges: Sendable {
 
     // MARK: Leases
 
-    /// Between two epochs: borrowers that have come to serve take the operators of their lenders. Returns whether the main dataflow
-    /// does that now.
+    /// Between two epochs: borrowers that have come to serve take the operators of their lenders. Returns whether the
+    /// main dataflow does that now.
     mutating func reverseLeases(_ sinks: ActiveSinks, _ dataflow: inout MainDataflow, _ pass: inout Pass) -> Bool {
         guard !dataflow.leases.isEmpty, dataflow.leaving.isEmpty else { return false }
         let controlState: ControlState = pass.controlState

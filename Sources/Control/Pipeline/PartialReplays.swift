@@ -146,8 +146,8 @@ package struct PartialReplays: Sendable {
     }
 }
 
-/// New versions of views that run with only a slice, and take the rest from the old ones at their switch. No snapshot has
-/// them until then, so a later generation backfills them whole.
+/// New versions of views that run with only a slice, and take the rest from the old ones at their switch. No snapshot
+/// has them until then, so a later generation backfills them whole.
 struct PartialVersions: Sendable {
     /// Each slice with its views, and the epoch from which they have had it.
     private var slices: [(slice: PartialBackfill, views: Set<RelationID>, since: Epoch)] = []

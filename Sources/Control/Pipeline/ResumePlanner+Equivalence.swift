@@ -5,7 +5,8 @@ internal import Log
 
 /// Which snapshots give a new version the state of its equivalents.
 extension ResumePlanner {
-    /// Whether a dataflow with these operators can begin with the snapshot, although that has only the relation's former version.
+    /// Whether a dataflow with these operators can begin with the snapshot, although that has only the relation's
+    /// former version.
     func inherits(_ relation: Relation, _ nodes: [GraphNode], from snapshot: SnapshotManifest) -> Bool {
         guard let successor: Inheritance = controlState.inheritance(of: relation.id, from: snapshot) else {
             return false
@@ -35,8 +36,8 @@ extension ResumePlanner {
         return controlState.catalog.nodes(upTo: read) + input.nodes
     }
 
-    /// After vnodes have moved, the rows of some operators lie where their contents say (``StateMove``). The state behind such
-    /// an operator fits only behind its equivalent, unless an exchange lies between.
+    /// After vnodes have moved, the rows of some operators lie where their contents say (``StateMove``). The state
+    /// behind such an operator fits only behind its equivalent, unless an exchange lies between.
     private func liesAlike(_ nodes: [GraphNode]) -> Bool {
         guard !dataflow.spread.isEmpty else { return true }
         var alike: Set<OperatorID> = Set(nodes.map(\.id))
@@ -111,8 +112,8 @@ extension ResumePlanner {
         }
     }
 
-    /// Whether the next snapshot is better than the `usable` one: it has state that the operators need, or it spares them the
-    /// records that came before the new version.
+    /// Whether the next snapshot is better than the `usable` one: it has state that the operators need, or it spares
+    /// them the records that came before the new version.
     func awaitsSnapshot(_ relation: Relation, _ nodes: [GraphNode], has usable: SnapshotManifest?) -> Bool {
         guard let successor: Inheritance = relation.inheritance, successor.limits == nil,
             badSnapshots[relation.id] == nil,

@@ -34,8 +34,8 @@ struct Resumption: Sendable {
         /// How many ends of the sink's last batch its dataflows have passed, and the epoch of the last such end.
         var pointsPassed: Int
         var cut: Epoch?
-        /// A snapshot has a sink's changes, but not the rows that it has got. So after a dataflow that began with one, the next
-        /// dataflow may have to compute the rows of this input at this stop, only to take them back.
+        /// A snapshot has a sink's changes, but not the rows that it has got. So after a dataflow that began with one,
+        /// the next dataflow may have to compute the rows of this input at this stop, only to take them back.
         var owed: PendingOutput?
     }
 
@@ -206,8 +206,8 @@ struct ResumePlanner {
             var way = resumption(
                 of: sink, input, points, passed: points.count { $0.epoch <= snapshot.epoch }, snapshot)
             if way.departure == nil || way.departure?.seeds != nil { return .resume(way) }
-            // The input can be computed again, but the sink's last batch may not: it is older than all snapshots, or of an
-            // input whose tables were dropped.
+            // The input can be computed again, but the sink's last batch may not: it is older than all snapshots, or of
+            // an input whose tables were dropped.
             let isFormerGone: Bool = !inputs.contains { $0.sequence == next.input }
             guard controlState.cutTable(neededBy: input.nodes, controlState.catalog) == nil,
                 isFormerGone

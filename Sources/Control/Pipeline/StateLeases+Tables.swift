@@ -58,8 +58,8 @@ extension StateLeases {
             ))
     }
 
-    /// The leases by which these tables take their lenders' rows, and the leases of the lenders then. nil if an operator would still
-    /// read a lender after the `removed` ones have gone.
+    /// The leases by which these tables take their lenders' rows, and the leases of the lenders then. nil if an
+    /// operator would still read a lender after the `removed` ones have gone.
     func reversal(ofTables ids: Set<RelationID>, removing removed: Set<OperatorID>, besides leaving: [GraphNode])
         -> (leases: [RelationID: StateLease], reversed: [RelationID: StateLease])?
     {
@@ -132,9 +132,10 @@ extension StateLeases {
 }
 
 extension StateLease {
-    /// Whether a table can take values of its own along when the lease is reversed. Its operator knows only the newest records, so it
-    /// cannot compare them by `newest_by`. And the lender could not find its dropped columns for the rows that get these values.
-    /// No snapshot has such a borrower, so the log must have all records from which it would be built again.
+    /// Whether a table can take values of its own along when the lease is reversed. Its operator knows only the newest
+    /// records, so it cannot compare them by `newest_by`. And the lender could not find its dropped columns for the
+    /// rows that get these values. No snapshot has such a borrower, so the log must have all records from which it
+    /// would be built again.
     func mayHaveOwnValues(_ controlState: ControlState) -> Bool {
         guard !controlState.isCut(lender) else { return false }
         guard let node: GraphNode = controlState.catalog.node(equivalents.values.first),

@@ -6,8 +6,9 @@ internal import Log
 /// Decides when versions of views and tables borrow each other's rows (``StateLease``), so that a release need not keep
 /// the same state twice. It changes nothing itself; ``GraphChanges`` and ``BackfillPlanner`` act on its answers.
 ///
-/// A new version that could take all state of the former one borrows instead. When a borrower comes to serve, by a switch or a
-/// rollback, its lease is reversed. If that is not possible, or if the rows may differ, the lease ends and the borrower is built.
+/// A new version that could take all state of the former one borrows instead. When a borrower comes to serve, by a
+/// switch or a rollback, its lease is reversed. If that is not possible, or if the rows may differ, the lease ends and
+/// the borrower is built.
 struct StateLeases {
     let dataflow: MainDataflow
     let controlState: ControlState
@@ -150,7 +151,8 @@ struct StateLeases {
     /// Returns the setup that gives these borrowers the operators of their lenders, and the leases that the lenders get
     /// in return. Returns nil if that is not possible.
     ///
-    /// - Parameter leaving: operators that the catalog no longer has, and that nobody takes over between the same two epochs.
+    /// - Parameter leaving: operators that the catalog no longer has, and that nobody takes over between the same two
+    ///   epochs.
     func reversal(of borrowers: Set<RelationID>, besides leaving: [GraphNode]) -> (
         DataflowSetup, [RelationID: StateLease]
     )? {
@@ -196,8 +198,8 @@ struct StateLeases {
         return (setup, reversed)
     }
 
-    /// After vnodes have moved, the rows of some operators lie where their contents say (``StateMove``). State can only move
-    /// between versions whose other operators put no rows anywhere else.
+    /// After vnodes have moved, the rows of some operators lie where their contents say (``StateMove``). State can only
+    /// move between versions whose other operators put no rows anywhere else.
     private func liesAlike(_ ids: Set<RelationID>, _ lenders: Set<RelationID>, _ equivalents: [OperatorID: OperatorID])
         -> Bool
     {
@@ -222,8 +224,8 @@ extension StateLease {
 }
 
 extension ControlState {
-    /// For each table that only `former` reads, the version that `id` reads. nil unless it is proved that each pair accepts
-    /// the same records.
+    /// For each table that only `former` reads, the version that `id` reads. nil unless it is proved that each pair
+    /// accepts the same records.
     func otherTables(under id: RelationID, than former: RelationID) -> [RelationID: RelationID]? {
         otherTables(Set(tables(under: id).map(\.id)), than: Set(tables(under: former).map(\.id)))
     }
@@ -261,8 +263,8 @@ extension MainDataflow {
         }
     }
 
-    /// Whether a version has read records since it began to serve, and may have other rows than its former version although both
-    /// have accepted equally many.
+    /// Whether a version has read records since it began to serve, and may have other rows than its former version
+    /// although both have accepted equally many.
     private func mayHaveOtherRows(
         _ id: RelationID, than formerID: RelationID, in topic: ControlState.Topic, _ controlState: ControlState
     ) -> Bool {

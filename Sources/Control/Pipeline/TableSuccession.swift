@@ -34,7 +34,8 @@ struct TableSuccession {
         sameColumns = same
     }
 
-    /// Whether the former version has judged all records below the frontier. Behind the first border, the two may differ.
+    /// Whether the former version has judged all records below the frontier. Behind the first border, the two may
+    /// differ.
     func agrees(below frontier: Frontier) -> Bool {
         guard let border: [Int: Int64] = schema.borders.first else { return true }
         return topic.partitions.allSatisfy { frontier[$0] <= border[$0.partition] ?? 0 }
@@ -96,8 +97,8 @@ extension [SourceReport] {
 }
 
 extension TableSchema {
-    /// The first reading rules count no fields. Releases before 0.7.0 did not count those in the records of former versions, and did
-    /// not say whether they had read the archive's columns.
+    /// The first reading rules count no fields. Releases before 0.7.0 did not count those in the records of former
+    /// versions, and did not say whether they had read the archive's columns.
     fileprivate var countsAllUnknownFields: Bool {
         rules.alwaysCountsUnknownFields
             || rules.isLenient && !isArchived

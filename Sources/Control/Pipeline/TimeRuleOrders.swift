@@ -1,7 +1,8 @@
 internal import Actors
 internal import Dataflow
 
-/// Tells the workers of the rules for event times, and of the borders, that their tables have got since a dataflow was set up.
+/// Tells the workers of the rules for event times, and of the borders, that their tables have got since a dataflow was
+/// set up.
 struct TimeRuleOrders: Sendable {
     /// The catalog version that was last read.
     private var version: Int64?

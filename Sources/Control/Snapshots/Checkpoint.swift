@@ -2,7 +2,8 @@ package import Actors
 package import Dataflow
 internal import Log
 
-/// The state of a backfill after one of its steps. A backfill with the same operators can go on from it, on any workers.
+/// The state of a backfill after one of its steps. A backfill with the same operators can go on from it, on any
+/// workers.
 package struct Checkpoint: Hashable, Sendable, Codable {
     /// The ``Backfill/names``, each with its ``ControlState/number(ofBuild:)``.
     var relations: [RelationID: Int64]
@@ -54,7 +55,8 @@ extension DataflowSetup {
     package mutating func resume(from checkpoint: Checkpoint, _ content: SnapshotContent, in dataflow: DataflowID)
         throws(CoordinationError) -> SnapshotSource
     {
-        // Only the driver knows what must be spread behind stand-ins. A departure has none, and places all its rows anew.
+        // Only the driver knows what must be spread behind stand-ins. A departure has none, and places all its rows
+        // anew.
         let departs: Bool = copies?.departure != nil
         var source = try begin(with: checkpoint.manifest, content, in: dataflow, owners: departs ? [] : content.owners)
         if departs { source.isSpreadFurther = true }

@@ -56,8 +56,9 @@ extension ControlState {
         -> RelationID?
     {
         guard orderedTopics.contains(where: { !$0.trimmed.isEmpty }) else { return nil }
-        // A snapshot has the rows of an upsert table, but not its versions. A new lookup begins with the rows of the oldest one.
-        // Once a snapshot has the lookup, the oldest one may go, and the lookup could not be built again with the same rows.
+        // A snapshot has the rows of an upsert table, but not its versions. A new lookup begins with the rows of the
+        // oldest one. Once a snapshot has the lookup, the oldest one may go, and the lookup could not be built again
+        // with the same rows.
         for node in nodes where !successors.contains(node.owner) {
             guard case .records(let table) = node.kind, isCut(table) else { continue }
             let isNew: Bool = self.catalog[node.owner].map { owner in !snapshots.contains { $0.keeps(owner) } } ?? true

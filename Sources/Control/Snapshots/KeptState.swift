@@ -6,7 +6,8 @@ package import Log
 /// Decides which snapshots must be kept. A relation that the newest snapshot lacks, such as a suspended view, has its
 /// state only in the last snapshots that contain it.
 extension ControlState {
-    /// The epochs of the snapshots that are no longer kept once `made` is. See ``SnapshotManifest/expired(_:last:retention:)``.
+    /// The epochs of the snapshots that are no longer kept once `made` is. See
+    /// ``SnapshotManifest/expired(_:last:retention:)``.
     package func expiredSnapshots(after made: SnapshotManifest, last: Int?) -> [Epoch] {
         let needed = lastCopies(beside: made)
         return SnapshotManifest.expired(snapshots + [made], last: last, retention: retention).filter {
@@ -94,8 +95,8 @@ extension ControlState {
         return nil
     }
 
-    /// The name of a table that a sink's former input reads now, and could no longer read in `after`. An input that keeps the
-    /// versions of its tables needs only their topics.
+    /// The name of a table that a sink's former input reads now, and could no longer read in `after`. An input that
+    /// keeps the versions of its tables needs only their topics.
     private func missingTable(of input: SinkInput, in after: ControlState) -> String? {
         let read = Set(input.nodes.flatMap(\.inputs)).subtracting(input.nodes.map(\.id))
         guard let tables: [SinkInput.Table] = input.tables else {

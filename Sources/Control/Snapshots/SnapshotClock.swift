@@ -42,8 +42,8 @@ package struct SnapshotClock: Sendable {
     private static let rewriteInterval: Int64 = 86_400_000_000
     /// The most files that one worker's chain may have. A start reads them all.
     private static let filesMax = 64
-    /// The fewest microseconds from one snapshot to the next one that a change causes. Beside many relations, the pause is
-    /// `pausePerRelation` for each of them instead, because a snapshot visits all relations.
+    /// The fewest microseconds from one snapshot to the next one that a change causes. Beside many relations, the pause
+    /// is `pausePerRelation` for each of them instead, because a snapshot visits all relations.
     private static let changeInterval: Int64 = 1_000_000
     /// Each failure doubles the interval, up to this many times.
     private static let delayMost: Int64 = 5
@@ -98,8 +98,8 @@ package struct SnapshotClock: Sendable {
     /// State has changed that no replay would bring back.
     mutating func noteChange() { isDue = true }
 
-    /// Versions of views have begun to share their state, or have changed places. A snapshot follows a little later, because
-    /// writing all of that state would slow the last steps of their release.
+    /// Versions of views have begun to share their state, or have changed places. A snapshot follows a little later,
+    /// because writing all of that state would slow the last steps of their release.
     mutating func noteLeases(now: Instant) {
         guard interval != nil else { return }
         isDue = true
@@ -145,7 +145,8 @@ package struct SnapshotClock: Sendable {
 
     /// An epoch is committed. If the workers are putting out its state, it is written now.
     ///
-    /// - Parameter unfit: relations whose state is of no use, although the main dataflow may have some under their names.
+    /// - Parameter unfit: relations whose state is of no use, although the main dataflow may have some under their
+    ///   names.
     func save(_ dataflow: MainDataflow, _ pass: inout Pass, unfit: () -> Set<RelationID>) {
         guard epoch == dataflow.committed.epoch else { return }
         pass.effects.append(.save(manifest(dataflow, pass.controlState, unfit: unfit()), dataflow.snapshotContent))

@@ -19,19 +19,21 @@ package struct SnapshotManifest: Hashable, Sendable, Codable {
     package var without: [Int64]
     /// The epochs whose files the snapshot needs, its own first. Each adds to the next one in the list.
     package var files: [Epoch]
-    /// ``SnapshotChain/wholeBytes`` and ``SnapshotChain/moreBytes`` before this snapshot was written. A start needs them to add
-    /// to this snapshot. They are nil in snapshots of release 0.6.0, so the first snapshot after a start from such a one is whole.
+    /// ``SnapshotChain/wholeBytes`` and ``SnapshotChain/moreBytes`` before this snapshot was written. A start needs
+    /// them to add to this snapshot. They are nil in snapshots of release 0.6.0, so the first snapshot after a start
+    /// from such a one is whole.
     package var wholeBytesBefore: Int?
     package var moreBytesBefore: Int?
     /// The files of cold state have nothing of rows that had gone by this epoch. nil if that is not known.
     package var coldSince: Epoch?
-    /// The generations that have handed their state over since the oldest of those epochs, the newest first. nil for none.
+    /// The generations that have handed their state over since the oldest of those epochs, the newest first. nil for
+    /// none.
     package var earlier: [Run]?
     /// The checkpoints of running backfills, or nil if there are none. Their files stay only while this is the newest
     /// snapshot.
     package var checkpoints: [Checkpoint]?
-    /// The views and tables that it lacks because they borrowed the rows of their other versions, and how each gets its state from that
-    /// version. nil for none.
+    /// The views and tables that it lacks because they borrowed the rows of their other versions, and how each gets its
+    /// state from that version. nil for none.
     package var loans: [RelationID: Inheritance]?
 
     // The writer of the snapshot fills in the properties below.
@@ -90,8 +92,8 @@ extension SnapshotManifest {
     /// Daily snapshots stay for a week unless tables have a retention, and for a month at most.
     private static let (keptDays, keptDaysMax): (Int64, Int64) = (7, 31)
 
-    /// The epochs of snapshots that are no longer kept: all but the `last` ones, and the newest of each of the last days.
-    /// Imported ones stay for a day.
+    /// The epochs of snapshots that are no longer kept: all but the `last` ones, and the newest of each of the last
+    /// days. Imported ones stay for a day.
     ///
     /// - Parameter retention: the shortest one of all tables, in microseconds. An older snapshot would hold it up.
     package static func expired(_ snapshots: [SnapshotManifest], last: Int? = nil, retention: Int64? = nil) -> [Epoch] {

@@ -22,8 +22,10 @@ package struct SnapshotStart: Sendable {
     ///   - owners: per vnode, the number of the worker that has it now.
     ///   - clock: the last tick below the last recorded epoch's frontier.
     ///   - sinks: for each sink, the last batch that it wrote.
-    ///   - isComplete: false if relations may be missing that cannot be built any more, or sinks that then do not go on.
-    /// - Throws: ``CoordinationError`` with the reason if everything must be replayed instead, or an older snapshot taken.
+    ///   - isComplete: false if relations may be missing that cannot be built any more, or sinks that then do not go
+    ///     on.
+    /// - Throws: ``CoordinationError`` with the reason if everything must be replayed instead, or an older snapshot
+    ///   taken.
     package init(
         _ manifest: SnapshotManifest, _ content: SnapshotContent, _ controlState: ControlState, owners: [Int32],
         clock: Int64?,

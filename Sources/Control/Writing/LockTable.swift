@@ -59,7 +59,8 @@ package struct LockTable: Sendable {
 
     /// Grants what can be granted, and returns these tickets. Call it after each change.
     ///
-    /// - Parameter lacksRows: whether a committed transaction's rows are still on their way from the journal to a topic.
+    /// - Parameter lacksRows: whether a committed transaction's rows are still on their way from the journal to a
+    ///   topic.
     package mutating func grant(unless lacksRows: (String) -> Bool) -> [UInt64] {
         var granted: [UInt64] = []
         for request in waiting where !committing.contains(request.holder) {
