@@ -40,8 +40,8 @@ package final class WorkerPool: Sendable {
     private let collector: StepCollector
     package let service: ReadService
 
-    /// Starts the threads of the workers of member number `member` in the placement. A pool that goes on with the shards of
-    /// a closed one needs its `threads`.
+    /// Starts the threads of the workers of member number `member` in the placement. A pool that goes on with the
+    /// shards of a closed one needs its `threads`.
     package init(
         _ placement: Placement, member: Int, log: any EventLog, connectors: ConnectorRegistry, edgeBytesMax: Int,
         memory: ViewMemory? = nil, former: PreviousWorkers? = nil, threads: Threads? = nil

@@ -12,8 +12,8 @@ package protocol ArchiveLocation: Sendable {
 
 /// Publishes the archived files of a topic as an Iceberg table, for other engines to read. Calls come one at a time.
 package protocol ArchiveTable: Sendable {
-    /// Commits a snapshot with just these files, unless the newest one has them, and expires the snapshots that were replaced
-    /// before a time. Returns the names of the files that any snapshot still has.
+    /// Commits a snapshot with just these files, unless the newest one has them, and expires the snapshots that were
+    /// replaced before a time. Returns the names of the files that any snapshot still has.
     ///
     /// - Parameter edition: while it stays the same, so do the rows of each record.
     func show(

@@ -45,7 +45,8 @@ package protocol ConnectorKind: Sendable {
 
     /// The topic of a table with `storage = 'virtual'`. This does no I/O, because the control log's fold calls it.
     ///
-    /// - Parameter partitions: what ``VirtualTopic/findPartitions()`` gave when the table was created. Empty before that.
+    /// - Parameter partitions: what ``VirtualTopic/findPartitions()`` gave when the table was created. Empty before
+    ///   that.
     func virtualTopic(
         _ table: TableSchema, format: any RecordFormat, partitions: [String]
     ) throws(OptionError) -> any VirtualTopic

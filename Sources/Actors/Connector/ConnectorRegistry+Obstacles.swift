@@ -44,9 +44,11 @@ extension ConnectorRegistry {
         return found.map(SinkTask.refusal(ofForeignData:))
     }
 
-    /// Why a new sink may not write to a target that another sink has too, even if the target is still empty. nil if it may.
+    /// Why a new sink may not write to a target that another sink has too, even if the target is still empty. nil if it
+    /// may.
     ///
-    /// - Parameter sinks: those of the catalog, with those that come with the new one. A name is nil if the client may not see it.
+    /// - Parameter sinks: those of the catalog, with those that come with the new one. A name is nil if the client may
+    ///   not see it.
     package func refusedSharing(by sink: SinkDefinition, among sinks: [(name: String?, sink: SinkDefinition)]) async
         -> String?
     {

@@ -11,6 +11,7 @@ package protocol ServiceConnector: Sendable {
     func functionClient(parameters: [String], result: ColumnSchema, _ options: OptionValues) -> any FunctionClient
 }
 
+/// Why a call of a recorded function has no answer, and whether it is worth repeating.
 package struct CallFailure: Error, Sendable {
     package enum Kind: Sendable {
         /// No argument would get an answer now. Calls wait for as long as it takes.

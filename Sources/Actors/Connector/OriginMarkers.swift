@@ -32,8 +32,8 @@ package struct OriginMarkers {
         if announces { waiting[partition, default: []].append(mark) }
     }
 
-    /// The key that ``marked(_:from:in:)`` would give the next value. A reader that puts it there itself saves a copy of all
-    /// records. Empty if other marks wait, or none is needed.
+    /// The key that ``marked(_:from:in:)`` would give the next value. A reader that puts it there itself saves a copy
+    /// of all records. Empty if other marks wait, or none is needed.
     package func nextKey(of origin: Origin, in partition: Int) -> [UInt8] {
         isMarking && waiting[partition] == nil ? RecordMarker.key([.from(origin)]) : []
     }

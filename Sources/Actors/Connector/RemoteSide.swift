@@ -41,6 +41,7 @@ package struct SlicedRows: Sendable {
     }
 }
 
+/// The result of comparing local rows with those of a ``RemoteSide``.
 package struct Differences: Sendable {
     package var rows: [Delta] = []
     /// Whether all rows were compared.

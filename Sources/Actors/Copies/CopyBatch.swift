@@ -3,8 +3,9 @@ internal import Log
 
 /// Consecutive entries of a ``CopyOutbox``, encoded for the node that keeps the copy.
 ///
-/// The receiver can tell from the numbers alone whether the batch continues its copy, so it need not decode the entries at once.
-/// Every epoch sends an entry for each changed shard, which is why they have a binary format and are not `Codable`.
+/// The receiver can tell from the numbers alone whether the batch continues its copy, so it need not decode the entries
+/// at once. Every epoch sends an entry for each changed shard, which is why they have a binary format and are not
+/// `Codable`.
 package struct CopyBatch: Sendable {
     /// The number of the entry before the first one. nil if the first entry is a reset, which may follow any entry.
     package let previous: Int64?
@@ -40,7 +41,8 @@ package struct CopyBatch: Sendable {
 private enum ActionCode: UInt8 { case reset, begin, rows, complete, changes, drop }
 
 extension CopyEntry {
-    /// Writes the action's code and its values, then the shard, and then the deltas. Lists and texts follow their lengths.
+    /// Writes the action's code and its values, then the shard, and then the deltas. Lists and texts follow their
+    /// lengths.
     fileprivate func encode(to bytes: inout [UInt8]) {
         func append(_ text: String) {
             bytes.append(little: UInt32(text.utf8.count))

@@ -58,7 +58,8 @@ final class CopyFeed: @unchecked Sendable {
 
     // MARK: Changes
 
-    /// Sends what a step has changed. It returns the number of the last entry that the copy needs for that step's epoch.
+    /// Sends what a step has changed. It returns the number of the last entry that the copy needs for that step's
+    /// epoch.
     func finish(_ plan: StepPlan, bytesRead: Int, _ set: ShardSet) -> Int64 {
         var entries: [CopyEntry] = review(set)
         let isBacklog: Bool = bytesRead > Self.stepBytesMax

@@ -2,11 +2,11 @@ package import Dataflow
 internal import Log
 internal import Synchronization
 
-/// Read-only copies of the shards of another node's workers. They have a thread of their own, so they answer while this node's
-/// workers recover.
+/// Read-only copies of the shards of another node's workers. They have a thread of their own, so they answer while this
+/// node's workers recover.
 ///
-/// Copies change with every epoch, but are read only after a failure. So batches wait in an inbox, and are applied many at a time,
-/// or when a read comes. That spares most epochs the switch to this thread.
+/// Copies change with every epoch, but are read only after a failure. So batches wait in an inbox, and are applied many
+/// at a time, or when a read comes. That spares most epochs the switch to this thread.
 package actor ShardCopies {
     /// The other node's workers.
     package nonisolated let workers: Range<Int>
@@ -25,7 +25,8 @@ package actor ShardCopies {
         var last: Int64?
     }
 
-    /// The inbox is applied when it has this size. The sender's epoch waits meanwhile, so a larger inbox would show as a delay.
+    /// The inbox is applied when it has this size. The sender's epoch waits meanwhile, so a larger inbox would show as
+    /// a delay.
     private static let inboxBytesMax: Int = 64 << 10
 
     package nonisolated var unownedExecutor: UnownedSerialExecutor { executor.asUnownedSerialExecutor() }

@@ -1,12 +1,15 @@
 internal import Dataflow
 
-/// Finds out when a node has all rows that were sent before a barrier. It is a value without I/O, and each node has one.
+/// Finds out when a node has all rows that were sent before a barrier. It is a value without I/O, and each node has
+/// one.
 ///
 /// When all workers of a node have reached a barrier, the node sends it to the nodes that got rows, and
 /// names these nodes to the *collector*. Once the collector has heard from all other nodes, it tells a node how many
-/// barriers to wait for, and the next stage. So a barrier costs two notes for each node, and one for each pair of nodes with rows.
+/// barriers to wait for, and the next stage. So a barrier costs two notes for each node, and one for each pair of nodes
+/// with rows.
 ///
-/// Nodes are numbered as the members of the ``Placement``. A barrier must not overtake the rows that were sent before it.
+/// Nodes are numbered as the members of the ``Placement``. A barrier must not overtake the rows that were sent before
+/// it.
 package struct BarrierTally: Sendable {
     /// Identifies one barrier in one step of a dataflow.
     package struct Edge: Hashable, Sendable {

@@ -4,7 +4,8 @@ internal import Synchronization
 /// The connection to the workers of other nodes.
 ///
 /// What one node sends to another arrives in order and once. If that fails, the link is broken, and with it the
-/// generation. Sending never waits. The link tells the fabric which bytes it holds: see ``ExchangeFabric/queued(_:from:to:)``.
+/// generation. Sending never waits. The link tells the fabric which bytes it holds: see
+/// ``ExchangeFabric/queued(_:from:to:)``.
 package protocol ExchangeLink: AnyObject, Sendable {
     /// The member that collects barriers: see ``BarrierTally``.
     var collector: Int { get }
@@ -17,9 +18,9 @@ package protocol ExchangeLink: AnyObject, Sendable {
 
 /// Carries rows and barriers between workers, and slows a sender down when its receivers fall behind.
 ///
-/// The exchange edges of one node's workers. Each worker has a mailbox, and a link leads to workers of other nodes. Each
-/// local sender has an account for each local receiver, with the bytes that were sent but not yet processed. It also has
-/// one for each other node, with the bytes that the link holds.
+/// The exchange edges of one node's workers. Each worker has a mailbox, and a link leads to workers of other nodes.
+/// Each local sender has an account for each local receiver, with the bytes that were sent but not yet processed. It
+/// also has one for each other node, with the bytes that the link holds.
 ///
 /// A sender never waits while it sends. If an account exceeds the limit, the sender stops reading sources
 /// (``isCongested(from:)``) but still receives. It is woken when the account falls below half the limit. The limit is

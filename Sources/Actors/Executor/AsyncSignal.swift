@@ -28,8 +28,8 @@ package final class AsyncSignal: Sendable {
         waiter?.resume()
     }
 
-    /// Waits until the signal was notified since the last call, or until the task is cancelled. Only one task may wait at a
-    /// time.
+    /// Waits until the signal was notified since the last call, or until the task is cancelled. Only one task may wait
+    /// at a time.
     package func wait() async {
         await withTaskCancellationHandler {
             await withCheckedContinuation { continuation in
@@ -63,8 +63,8 @@ package final class AsyncSignal: Sendable {
     /// gone.
     private static let alarmMax: Duration = .seconds(2)
 
-    /// The alarms of waits that may last longer than ``alarmMax``. Nearly all such waits end long before, and a timer for each
-    /// would wake two threads for nothing. So they share one timer, and may fire early.
+    /// The alarms of waits that may last longer than ``alarmMax``. Nearly all such waits end long before, and a timer
+    /// for each would wake two threads for nothing. So they share one timer, and may fire early.
     private static let sharedAlarms = Mutex<[@Sendable () -> Void]>([])
 
     private func setAlarm(for deadline: ContinuousClock.Instant) {

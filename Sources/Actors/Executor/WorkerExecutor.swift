@@ -5,14 +5,14 @@ internal import Threads
 
 /// A thread with a queue of jobs. It is the executor of one worker's actors.
 ///
-/// A ``WorkerActor`` and all its ``ViewShard``s share one executor, so they reach each other without a hop. Besides jobs,
-/// the thread runs one *stepper*: a function that does a slice of the dataflow's work and returns whether there is
-/// more. If there is none, the thread sleeps until ``wake()``. Jobs and slices take turns, so a query waits for one
+/// A ``WorkerActor`` and all its ``ViewShard``s share one executor, so they reach each other without a hop. Besides
+/// jobs, the thread runs one *stepper*: a function that does a slice of the dataflow's work and returns whether there
+/// is more. If there is none, the thread sleeps until ``wake()``. Jobs and slices take turns, so a query waits for one
 /// slice at most.
 ///
 /// After ``stop()``, the thread ends when it has run all jobs. A later job gets a new thread, so that no task hangs.
-// SAFETY: the mutex guards all variables but `onYield`, which only the worker's thread reads once it is set. The counters
-// are atomic.
+// SAFETY: the mutex guards all variables but `onYield`, which only the worker's thread reads once it is set. The
+// counters are atomic.
 package final class WorkerExecutor: SerialExecutor, @unchecked Sendable {
     /// The worker's number.
     package let index: Int
@@ -79,7 +79,8 @@ package final class WorkerExecutor: SerialExecutor, @unchecked Sendable {
         }
     }
 
-    /// The CPU time of its thread while that has work. If it stays the same, something holds the thread. nil without work.
+    /// The CPU time of its thread while that has work. If it stays the same, something holds the thread. nil without
+    /// work.
     var cpuTimeAtWork: Int64? {
         // A thread that hangs may have the mutex.
         if pthread_mutex_trylock(mutex) == 0 {

@@ -2,7 +2,8 @@ package import Dataflow
 
 /// What the workers of the main dataflow do for a move of vnodes, at the end of a step.
 ///
-/// The rows of views leave one shard and enter another as changes of that epoch. So a query finds each row once, at any epoch.
+/// The rows of views leave one shard and enter another as changes of that epoch. So a query finds each row once, at any
+/// epoch.
 package struct MoveOrder: Hashable, Sendable, Codable {
     package enum Action: Hashable, Sendable, Codable {
         /// New workers get the tables that each worker has a copy of.
@@ -15,7 +16,8 @@ package struct MoveOrder: Hashable, Sendable, Codable {
         case transfer(owners: KeyOwners, isLast: Bool)
         /// These workers give away some of the rows that belong to no vnode.
         case empty(Set<Int>)
-        /// These workers give away all that they have left. The others keep their state for the next generation, and no step follows.
+        /// These workers give away all that they have left. The others keep their state for the next generation, and no
+        /// step follows.
         case pause(leaving: Set<Int>)
     }
 

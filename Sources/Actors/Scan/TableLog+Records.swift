@@ -4,8 +4,8 @@ extension TableLog {
     /// Ranges with fewer records than this between them are read in one pass.
     private static let gapMin: Int64 = 4096
 
-    /// Passes on the rows of these records, with ``TableSchema/sourceColumns``. The schema must admit them. Records that
-    /// cannot be decoded give none.
+    /// Passes on the rows of these records, with ``TableSchema/sourceColumns``. The schema must admit them. Records
+    /// that cannot be decoded give none.
     package func forEachRow(at wanted: OffsetSet, _ body: (Delta) throws(QueryError) -> Void) async throws(QueryError) {
         for (partition, ranges) in wanted.ranges.sorted(by: { $0.key < $1.key }) {
             var spans: [Range<Int64>] = []

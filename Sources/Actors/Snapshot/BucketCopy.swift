@@ -59,7 +59,8 @@ package final class BucketCopy: Sendable {
         chunks.withLock { $0[Self.chunks(of: bytes.clamped(to: 0..<size))].allSatisfy { $0 == .here } }
     }
 
-    /// Marks the first missing ones of these chunks as requested, and returns them. They are neighbours, and fit into one request.
+    /// Marks the first missing ones of these chunks as requested, and returns them. They are neighbours, and fit into
+    /// one request.
     private func claimRun(among wanted: inout ArraySlice<Int>) -> Range<Int>? {
         chunks.withLock { states in
             wanted = wanted.drop { states[$0] != .missing }

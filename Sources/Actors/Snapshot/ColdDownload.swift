@@ -2,8 +2,8 @@ internal import Dataflow
 internal import Glibc
 internal import Synchronization
 
-/// Decides in which order a file of cold state comes from a bucket. The file is used meanwhile, so the chunks that a reader needs
-/// come first.
+/// Decides in which order a file of cold state comes from a bucket. The file is used meanwhile, so the chunks that a
+/// reader needs come first.
 final class ColdDownload: ColdSource {
     private enum Chunk { case missing, underWay, here }
 

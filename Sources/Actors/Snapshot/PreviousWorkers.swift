@@ -5,8 +5,8 @@ internal import Synchronization
 /// a snapshot. Each worker leaves its state in its ``Slot`` when it closes, and the next worker with that number takes
 /// it out once.
 package final class PreviousWorkers: Sendable {
-    // SAFETY: the former worker has stopped, and one new worker takes all of it. Queries may still read the views' tables,
-    // and then these are only read.
+    // SAFETY: the former worker has stopped, and one new worker takes all of it. Queries may still read the views'
+    // tables, and then these are only read.
     struct State: @unchecked Sendable {
         let worker: Worker
         let views: [RelationID: ViewShard.Rows]

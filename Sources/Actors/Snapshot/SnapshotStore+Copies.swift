@@ -3,8 +3,8 @@ internal import Glibc
 package import Log
 internal import Synchronization
 
-/// A node keeps parts of the newest snapshot on its own disk: those that it has written, and those of the vnodes that it would get
-/// if another node failed.
+/// A node keeps parts of the newest snapshot on its own disk: those that it has written, and those of the vnodes that
+/// it would get if another node failed.
 extension SnapshotStore {
     /// The most files that are kept. Each takes a file descriptor.
     private static let keptCopiesMax = Int(getdtablesize()) / 8
@@ -38,7 +38,8 @@ extension SnapshotStore {
         return copies
     }
 
-    /// From now on, the node keeps the blocks of these vnodes in these files of a snapshot, and nothing of earlier snapshots.
+    /// From now on, the node keeps the blocks of these vnodes in these files of a snapshot, and nothing of earlier
+    /// snapshots.
     ///
     /// - Parameters:
     ///   - cold: the snapshot's files of state on disk.

@@ -13,8 +13,8 @@ package final class EpochPace: Sendable {
     /// The time between two batches of a source in Kafka.
     package var batchInterval: Duration { delayMax / 2 }
 
-    /// For sources in Kafka: lets records gather after a batch that began at this time. Each batch costs the brokers a transaction or two, which
-    /// no epoch measures.
+    /// For sources in Kafka: lets records gather after a batch that began at this time. Each batch costs the brokers a
+    /// transaction or two, which no epoch measures.
     package func gather(since began: ContinuousClock.Instant) async {
         let rest: Duration = began + batchInterval - .now
         if rest > .zero { await AsyncSignal().wait(atMost: rest) }

@@ -7,7 +7,8 @@ package struct ReadShares: Equatable {
     /// Fewer records are not worth another worker's read.
     package static let recordsMin: Int64 = 200
 
-    /// Evens out a topic's records, so that each worker reads in proportion to its vnodes. All workers get the same result.
+    /// Evens out a topic's records, so that each worker reads in proportion to its vnodes. All workers get the same
+    /// result.
     ///
     /// - Parameter records: by partition.
     /// - Parameter vnodes: how many each worker has.

@@ -20,7 +20,8 @@ extension VirtualTopic {
 
 // MARK: Computed
 
-/// A topic whose rows follow from its options and their numbers. Workers compute them, and only while a view reads them.
+/// A topic whose rows follow from its options and their numbers. Workers compute them, and only while a view reads
+/// them.
 package protocol ComputedTopic: VirtualTopic {
     var partitionCount: Int { get }
     /// Records per second in all partitions. 0 if all are there from the start.
@@ -118,7 +119,8 @@ package protocol TopicWatcher: Sendable {
     /// - Parameter covered: how many records of each partition epochs have covered.
     func look(covered: [Int64]) async -> TopicPoll
 
-    /// Does the slow work, such as asking a server, until it is closed or cancelled. It calls `changed` when a look is due.
+    /// Does the slow work, such as asking a server, until it is closed or cancelled. It calls `changed` when a look is
+    /// due.
     func follow(_ pace: EpochPace, changed: @escaping @Sendable () -> Void) async
 
     /// Whether the watcher has a ``memo()`` for the log to keep.
@@ -148,7 +150,8 @@ package struct TopicPoll: Sendable {
     package var nextLook: Duration?
     /// Why the other system does not answer at the moment.
     package var outage: String?
-    /// Whether there was an outage since the watcher was made. A source whose reads have failed begins again once it is over.
+    /// Whether there was an outage since the watcher was made. A source whose reads have failed begins again once it is
+    /// over.
     package var hadOutage = false
     /// Why the topic is not read any further.
     package var stop: TopicStop?
@@ -182,7 +185,8 @@ package struct TopicOpening: Hashable, Sendable {
     }
 }
 
-/// A connector whose watchers return openings. It holds its open topics for the whole node, by their names in frontiers.
+/// A connector whose watchers return openings. It holds its open topics for the whole node, by their names in
+/// frontiers.
 package protocol TopicOpener: ConnectorKind {
     func open(_ topic: String, _ opening: TopicOpening, format: any RecordFormat) async throws(ConnectorError)
     func close(_ topic: String) async

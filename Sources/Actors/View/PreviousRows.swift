@@ -36,6 +36,7 @@ final class PreviousRows: ShardRows {
     var cold: ColdRows? { table.cold }
     var findsByKey: Bool { table.findsByKey }
     var rowBytes: Int { table.rowBytes }
+    /// The layout differs from the table's, because the rows of the slice have moved to the first slot.
     var layout: Int { table.layout + 1 }
     var slotEnd: Int32 { max(table.slotEnd, 1) }
 

@@ -53,7 +53,8 @@ extension ViewShard {
         source.isCold || !indexing.hasRoom ? .impossible : keepsKeyOrder ? .kept : .possible
     }
 
-    /// Begins to build the index in the order of the key. Rows on disk get none, because it would be a second copy of them.
+    /// Begins to build the index in the order of the key. Rows on disk get none, because it would be a second copy of
+    /// them.
     private func keepKeyOrder() {
         if let lender { return lender.assumeIsolated { $0.keepKeyOrder() } }
         // A shard loses its indexes when it gets another operator, or other columns.
@@ -94,8 +95,8 @@ extension ViewShard {
     /// A query waits for an index that lacks at most this many slots. Otherwise it is quicker to scan all rows.
     private static let awaitedSlots: Int = 1 << 17
 
-    /// The rows that an index names: see ``IndexScan/slots(of:for:first:most:)`` and ``ShardRows/rows(asOf:indexed:needed:)``.
-    /// nil if the query must read all rows.
+    /// The rows that an index names: see ``IndexScan/slots(of:for:first:most:)`` and
+    /// ``ShardRows/rows(asOf:indexed:needed:)``. nil if the query must read all rows.
     func rows(
         asOf epoch: Epoch, _ scan: IndexScan, for access: RowAccess, first count: Int, needed: Set<Int>?
     ) async -> (found: [Delta], others: [Delta], isAll: Bool)? {
@@ -109,7 +110,8 @@ extension ViewShard {
         return (found, others, isAll)
     }
 
-    /// Builds what the scan's index lacks. Returns false if that is too much to wait for, or if there is no room for it.
+    /// Builds what the scan's index lacks. Returns false if that is too much to wait for, or if there is no room for
+    /// it.
     func completeIndex(for scan: IndexScan) async -> Bool {
         if scan.keys == keyOrder, indexing.hasRoom, !source.isCold, !indexing.orders.contains(scan.keys) {
             // A preview of a large relation is no reason to keep an index of it.

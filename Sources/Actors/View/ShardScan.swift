@@ -135,7 +135,8 @@ extension ViewShard {
         var all: Range<Int32> = 0..<max(slotEnd, 1)
         if let wanted: VNodeRows = fragment.vnodes, let own: Range<Int32> = await slots(of: wanted) { all = own }
         var starts: [Int32] = Array(stride(from: all.lowerBound, to: all.upperBound, by: Int(step)))
-        // Later rows tend to have greater values. The sooner the first rows are found, the more the prefilter leaves out.
+        // Later rows tend to have greater values. The sooner the first rows are found, the more the prefilter leaves
+        // out.
         if access.order.first?.descending == true { starts.reverse() }
         var yielded: Int64 = MonotonicClock.nanoseconds
         for start in starts {

@@ -50,8 +50,8 @@ package struct DataflowSetup: Hashable, Sendable {
         case log(rows: SnapshotRows?)
         /// All operators and shards begin with the state of a snapshot.
         case snapshot(Baseline)
-        /// The dataflow also gets rows from the main dataflow, which must be between two epochs. `donors` are views whose row errors
-        /// may be those of operators before the imports, each with the new views that need these.
+        /// The dataflow also gets rows from the main dataflow, which must be between two epochs. `donors` are views
+        /// whose row errors may be those of operators before the imports, each with the new views that need these.
         case state([ImportPlan.StateImport], donors: [RelationID: Set<RelationID>]?, rows: SnapshotRows?)
     }
 
@@ -79,8 +79,9 @@ package struct DataflowSetup: Hashable, Sendable {
         }
     }
 
-    /// A sink leaves an input. After the dataflow's last step (``StepPlan/departs``), the sink's changes take back all rows
-    /// of that input, and wait for the next one (``Replay/inherited``). Rows that both inputs have cancel each other.
+    /// A sink leaves an input. After the dataflow's last step (``StepPlan/departs``), the sink's changes take back all
+    /// rows of that input, and wait for the next one (``Replay/inherited``). Rows that both inputs have cancel each
+    /// other.
     package struct Departure: Hashable, Sendable, Codable {
         package var sink: RelationID
         /// Whether the shard must remember the rows. If not, the dataflow's last step takes them back from views.

@@ -53,7 +53,8 @@ package struct SinkHandover: Hashable, Sendable, Codable {
 }
 
 extension WorkerDataflow {
-    /// Removes the former sink, lets `install` make the next one with `rowOutputs`, and adds the difference to its changes.
+    /// Removes the former sink, lets `install` make the next one with `rowOutputs`, and adds the difference to its
+    /// changes.
     func handOver(_ handover: SinkHandover, to rowOutputs: DataflowOutputs, _ install: () throws(GraphError) -> Void)
         throws(GraphError)
     {

@@ -1,14 +1,15 @@
 package import Dataflow
 
-/// Two versions of a view that have the same rows need only one set of operators. The version that serves has them, and is the
-/// *lender*. The other one *borrows* its rows: it has no operators, and its shards show those of the lender.
+/// Two versions of a view that have the same rows need only one set of operators. The version that serves has them, and
+/// is the *lender*. The other one *borrows* its rows: it has no operators, and its shards show those of the lender.
 package struct StateLease: Hashable, Sendable, Codable {
     package var lender: RelationID
     /// Maps each stateful operator that the borrower lacks, including its view, to the lender's equivalent operator.
     package var equivalents: [OperatorID: OperatorID]
     /// For each version of a table that only the lender reads, the version that the borrower reads.
     package var tables: [RelationID: RelationID]
-    /// For those of the borrower's operators whose equivalents keep rows with other columns: see ``EquivalenceTerms/Reshaping/columns``.
+    /// For those of the borrower's operators whose equivalents keep rows with other columns: see
+    /// ``EquivalenceTerms/Reshaping/columns``.
     package var reshapings: [OperatorID: [Int?]] = [:]
     /// How a keyed table shows its lender's rows. nil for the lease of a view.
     package var rows: TableLease?
@@ -30,8 +31,8 @@ package struct StateLease: Hashable, Sendable, Codable {
 
 /// How a version of a table with a key shows the rows of another version. It reads and judges its records itself.
 package struct TableLease: Hashable, Sendable, Codable {
-    /// The borrower's columns over the lender's. nil if the borrower has had the rows, and the lender has dropped some of their
-    /// columns. Such a lease lasts only until the names have switched.
+    /// The borrower's columns over the lender's. nil if the borrower has had the rows, and the lender has dropped some
+    /// of their columns. Such a lease lasts only until the names have switched.
     package var columns: ColumnOrigins?
     /// Whether some rows may have other values than the constants. See ``BorrowedRows``.
     package var hasOwnValues: Bool = false

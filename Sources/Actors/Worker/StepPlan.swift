@@ -17,8 +17,8 @@ package struct DataflowID: Hashable, Sendable, Codable, Comparable {
 
 /// What all workers do in one step of a dataflow. It is the same for each.
 ///
-/// A dataflow's steps are numbered from 1 without gaps. Every exchange message carries its step's number, so early messages
-/// can wait. In the main dataflow, a step is an epoch, or a slice of the replay before the first epoch.
+/// A dataflow's steps are numbered from 1 without gaps. Every exchange message carries its step's number, so early
+/// messages can wait. In the main dataflow, a step is an epoch, or a slice of the replay before the first epoch.
 ///
 /// Most fields are optional, and nil means "none" or "no". The field names are part of the wire format.
 package struct StepPlan: Hashable, Sendable, Codable {
@@ -66,7 +66,8 @@ package struct StepPlan: Hashable, Sendable, Codable {
     package var shares: [RoleShare]?
     /// Whether this is the last step of a ``DataflowSetup/Departure``. nil if not.
     package var departs: Bool?
-    /// Whether rows of views are still to be fed in. Until then, watermarks say nothing about what is final. nil if not.
+    /// Whether rows of views are still to be fed in. Until then, watermarks say nothing about what is final. nil if
+    /// not.
     package var awaitsSeeds: Bool?
     /// Views and tables whose names go to other versions with this epoch. nil for none.
     package var superseded: Set<RelationID>?
@@ -81,8 +82,8 @@ package struct StepPlan: Hashable, Sendable, Codable {
     package var watched: Set<RelationID>?
     /// The relations whose dead letters can hold a view or a sink: see ``FailureRule``. nil for none.
     package var watchedLetters: Set<RelationID>?
-    /// Set if ``bounds`` and ``watermarks`` have only what has changed, with `Int64.min` for a watermark that is gone. The
-    /// reports then name only the partitions of ``bounds``, unless there is a ``snapshot``.
+    /// Set if ``bounds`` and ``watermarks`` have only what has changed, with `Int64.min` for a watermark that is gone.
+    /// The reports then name only the partitions of ``bounds``, unless there is a ``snapshot``.
     package var isBrief: Bool?
     /// The driver always sets this, because the workers of release 0.6.0 number their barriers differently without it.
     package var hasStages: Bool?
@@ -157,6 +158,7 @@ package struct StepPlan: Hashable, Sendable, Codable {
     }
 }
 
+/// Says how far a step reads one partition.
 package struct SourceBound: Hashable, Sendable, Codable {
     /// The step covers the partition's records below this offset.
     package var end: Int64
@@ -193,7 +195,8 @@ package struct StepReport: Hashable, Sendable, Codable {
     package var tapped: ImportedCount?
     /// Those of ``StepPlan/watched`` that have rows or dead letters on this worker. nil for none.
     package var violated: Set<RelationID>?
-    /// The views that have row errors, and lend their rows to a version whose errors would show other columns. nil for none.
+    /// The views that have row errors, and lend their rows to a version whose errors would show other columns. nil for
+    /// none.
     package var lendersWithErrors: Set<RelationID>?
     /// Those of ``StepPlan/watchedLetters`` that have dead letters on this worker. nil for none.
     package var holdingLetters: HoldingLetters?
@@ -235,6 +238,7 @@ package struct ImportedCount: Hashable, Sendable, Codable {
     }
 }
 
+/// The offset and the append time of a record that a step has read.
 package struct ReadRecord: Hashable, Sendable, Codable {
     package var offset: Int64
     /// When the record was appended, in microseconds since 1970.
@@ -248,6 +252,7 @@ package struct SourceFailure: Hashable, Sendable, Codable {
     package var isShort: Bool
 }
 
+/// Says how far one table has read one partition, and what became of the records.
 package struct SourceReport: Hashable, Sendable, Codable {
     package var table: RelationID
     package var partition: TopicPartition

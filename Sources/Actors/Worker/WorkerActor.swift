@@ -77,8 +77,8 @@ package actor WorkerActor {
 
     /// Handles the mailbox, then does one slice of every running dataflow. Returns whether there is more to do now.
     ///
-    /// Dataflows take turns after each slice, so a view that is being built takes at most half of a busy worker. See also
-    /// ``interrupt(_:)``.
+    /// Dataflows take turns after each slice, so a view that is being built takes at most half of a busy worker. See
+    /// also ``interrupt(_:)``.
     func step() -> Bool {
         if isClosed { return spare?.advance() == true }
         timeSlice.begin()
@@ -237,7 +237,8 @@ package actor WorkerActor {
     /// The most dataflows that may be interrupted at once. Each keeps its frames on the thread's stack.
     private static let interruptedMax: Int = 4
 
-    /// Gives a short time slice to each dataflow beside the main one that is not interrupted, and to the writing of snapshots.
+    /// Gives a short time slice to each dataflow beside the main one that is not interrupted, and to the writing of
+    /// snapshots.
     private func letOtherBuildsWork() {
         guard !isMainWorking, interrupted.count < Self.interruptedMax else { return }
         for dataflow in readable where !interrupted.contains(dataflow.id) {
@@ -316,7 +317,8 @@ package actor WorkerActor {
         countsAgainAt = MonotonicClock.nanoseconds + max(Self.countInterval, Self.countShare * took)
     }
 
-    /// Nothing but the spill reads the rows of a view that is being built. So queries and the main dataflow can go on meanwhile.
+    /// Nothing but the spill reads the rows of a view that is being built. So queries and the main dataflow can go on
+    /// meanwhile.
     private func pauseSpill(of dataflow: WorkerDataflow) {
         guard dataflow.isBesideMain, dataflow.isRunning, timeSlice.isOver(after: TimeSlice.length) else { return }
         let before: Int64 = exchange(&countsAgainAt, with: .max)
@@ -587,9 +589,9 @@ package actor WorkerActor {
         dataflow.stopReading(for: names)
     }
 
-    /// Moves operators with their state, shards and sinks from another dataflow to the main dataflow, and closes the other
-    /// dataflow. Both dataflows must have reached the same frontier. The feeds of `tables` continue in the main dataflow. Other
-    /// feeds end.
+    /// Moves operators with their state, shards and sinks from another dataflow to the main dataflow, and closes the
+    /// other dataflow. Both dataflows must have reached the same frontier. The feeds of `tables` continue in the main
+    /// dataflow. Other feeds end.
     func adopt(_ nodes: Set<OperatorID>, tables: Set<RelationID>, from id: DataflowID) {
         if isClosed { return }
         let main = dataflow(.main)
@@ -638,8 +640,8 @@ package actor WorkerActor {
         func begin() { began.store(MonotonicClock.nanoseconds, ordering: .relaxed) }
     }
 
-    /// Sends a chunk of the rows that the node's copy lacks. From the first call on, steps send their changes. Returns false if
-    /// no chunk is due.
+    /// Sends a chunk of the rows that the node's copy lacks. From the first call on, steps send their changes. Returns
+    /// false if no chunk is due.
     func copyMore(to outbox: CopyOutbox, room: Int) -> Bool {
         guard !isClosed, let main: WorkerDataflow = readable.first, main.id == .main,
             let epoch: Epoch = main.finishedEpoch

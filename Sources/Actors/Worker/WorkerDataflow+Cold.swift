@@ -28,7 +28,8 @@ extension WorkerDataflow {
     /// - Parameter pause: called between the parts of a view's rows.
     func spillSurplus(pause: () -> Void = {}) {
         guard cold.surplus > 0, step > 0, let disk: ColdDisk = cold.disk else { return }
-        // All views would wait while so much is written. So a view that is already slow in this step is rebuilt beside them instead.
+        // All views would wait while so much is written. So a view that is already slow in this step is rebuilt beside
+        // them instead.
         if id == .main, isRunning, bytes >= Self.longSpillBytes, giveUpSlowSoon() { return cold.surplus = 0 }
         var found: [(bytes: Int, shard: ViewShard?, node: OperatorID?)] = worker.hotOperators.map {
             ($0.bytes, shards.tables[$0.owner], $0.id)
@@ -70,7 +71,8 @@ extension WorkerDataflow {
         for (_, shard) in [shards.views, shards.tables].joined() { shard.assumeIsolated { $0.rebuildIndexes() } }
     }
 
-    /// Not all operators can go to disk within a step. So they go before one that may bring more rows than memory holds.
+    /// Not all operators can go to disk within a step. So they go before one that may bring more rows than memory
+    /// holds.
     func spill(before plan: StepPlan) {
         guard let disk: ColdDisk = cold.disk else { return }
         spillSurplus()
@@ -120,7 +122,8 @@ extension WorkerDataflow {
         var saved: Set<String> = Set(coldTables.flatMap(\.names))
         for (origin, view) in derived {
             guard saved.contains(origin) else {
-                // The operator was read into memory, and has given the view all its rows, even if these were on disk too.
+                // The operator was read into memory, and has given the view all its rows, even if these were on disk
+                // too.
                 saved.remove(view)
                 continue
             }

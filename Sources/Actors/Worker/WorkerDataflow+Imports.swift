@@ -58,7 +58,8 @@ extension WorkerDataflow {
         return imports.rows.contains { $0.rows.push(upTo: epoch.rawValue, into: worker, source: $0.standIn) }
     }
 
-    /// A checkpoint must know where the rows lie that come from the main dataflow. Call it before the nodes are installed.
+    /// A checkpoint must know where the rows lie that come from the main dataflow. Call it before the nodes are
+    /// installed.
     func placeStandIns(of setup: DataflowSetup, asIn main: WorkerDataflow) {
         for stateImport in setup.imports ?? [] {
             worker.place(stateImport.standIn, like: stateImport.node, port: stateImport.port, of: main.worker)

@@ -285,8 +285,8 @@ extension WorkerDataflow {
 extension Inheritance {
     /// For a table with a key: its columns over the former ones. nil if its rows must be computed or checked.
     ///
-    /// Rows on disk that are taken this way get a format that release 0.6.0 cannot read. No table gets ``sameColumns`` while a node of
-    /// that release is a member.
+    /// Rows on disk that are taken this way get a format that release 0.6.0 cannot read. No table gets ``sameColumns``
+    /// while a node of that release is a member.
     package var columnOrigins: ColumnOrigins? {
         sameColumns == nil ? nil : rows.flatMap { ColumnOrigins($0.values) }
     }
@@ -315,7 +315,8 @@ extension SnapshotSource {
     func formerName(ofTable name: String) -> String {
         let number: Substring = name.prefix { $0 != "." }
         for (id, successor) in successors ?? [:] {
-            // A lease has rows, but no values for records. Its table has judged these itself, and has dead letters of its own.
+            // A lease has rows, but no values for records. Its table has judged these itself, and has dead letters of
+            // its own.
             let isLease: Bool = successor.rows != nil && successor.values == nil
             if successor.sameColumns != nil, !isLease, name == "\(ShardSet.Kind.deadLetters.rawValue)/\(id.rawValue)" {
                 return "\(ShardSet.Kind.deadLetters.rawValue)/\(successor.from.rawValue)"

@@ -356,8 +356,8 @@ final class WorkerDataflow {
         return copies.departure == nil ? bytes : [copies.account: bytes.values.reduce(0, +)]
     }
 
-    /// How many bytes the last rows of each view that was set aside take, and the indexes of each relation. Both give way
-    /// to views.
+    /// How many bytes the last rows of each view that was set aside take, and the indexes of each relation. Both give
+    /// way to views.
     var bytesOfLastRows: [RelationID: Int] {
         var bytes: [RelationID: Int] = lastRows.mapValues { $0.assumeIsolated { $0.usedBytes } }
         for (_, shard) in [shards.views, shards.tables].joined() {
@@ -435,7 +435,8 @@ final class WorkerDataflow {
         // Only CPU time counts, so that a view is not blamed when other processes starve the node.
         guard ThreadClock.nanoseconds + outsideTime - cpuTime.start >= limit * 10 * limits.cpu() else { return }
         let before = worker.dependents(of: slow.union(overgrown.keys))
-        // The pace of epochs soon adapts to the disk, so a view whose state was there already may take three times as long.
+        // The pace of epochs soon adapts to the disk, so a view whose state was there already may take three times as
+        // long.
         let onDisk: [RelationID: Int] = cold.spilledInStep == step ? [:] : diskBytesByView
         let times = limits.stretched(worker.timeByRelation).filter {
             $0.value >= limit * (onDisk[$0.key] == nil ? 1_000 : 3_000) && shards.views[$0.key] != nil
@@ -462,8 +463,8 @@ final class WorkerDataflow {
         giveUp(new)
     }
 
-    /// Stops work for these relations and their readers: see ``Worker/giveUp(_:only:)``. It may be called from within the
-    /// work of an operator.
+    /// Stops work for these relations and their readers: see ``Worker/giveUp(_:only:)``. It may be called from within
+    /// the work of an operator.
     func giveUp(_ names: Set<RelationID>, only nodes: Set<OperatorID>? = nil) {
         abandoned.formUnion(worker.giveUp(names, only: nodes))
     }

@@ -8,6 +8,7 @@ package enum SourceQuestion: Hashable, Sendable, Codable {
     case mark(coveredBy: Frontier)
 }
 
+/// A task's answer to a ``SourceQuestion``, or the reason why it has none.
 package enum SourceAnswer: Hashable, Sendable, Codable {
     case frontier(Frontier)
     case mark(SourceOffsets)

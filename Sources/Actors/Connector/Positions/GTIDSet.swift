@@ -1,7 +1,7 @@
 /// A set of global transaction ids, with its gaps.
 ///
-/// MySQL writes `uuid:1-5:7`, and since 8.3 also `uuid:tag:1-3`. MariaDB writes `domain-server-number`, which stands for
-/// that transaction and all earlier ones. Both put commas between origins.
+/// MySQL writes `uuid:1-5:7`, and since 8.3 also `uuid:tag:1-3`. MariaDB writes `domain-server-number`, which stands
+/// for that transaction and all earlier ones. Both put commas between origins.
 package struct GTIDSet: Hashable, Sendable, Codable {
     /// The transactions' numbers, by origin. An origin is a UUID, a UUID with a tag, or a domain with a server.
     private var intervals: [String: [ClosedRange<UInt64>]] = [:]

@@ -119,7 +119,8 @@ package final class SourceProgress: Sendable {
 
     // MARK: Readers
 
-    /// Waits until the log has the goal's writes to the tables of these topics, and returns a frontier that covers them.
+    /// Waits until the log has the goal's writes to the tables of these topics, and returns a frontier that covers
+    /// them.
     ///
     /// - Throws: at once if a table is not kept current, and as soon as the task is cancelled.
     func frontier(covering goal: SourceGoal, of topics: [String], in log: any EventLog) async throws(SourceObstacle)

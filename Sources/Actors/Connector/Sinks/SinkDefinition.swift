@@ -29,8 +29,8 @@ package struct SinkDefinition: Sendable, Equatable, Codable {
     /// The most nodes that write for the sink.
     package var tasks: Int = 1
 
-    /// For the target of one of several tasks: its number, from 0. The target gets only that task's share of each batch,
-    /// and must tell it from the others. All changes of one key in a batch are in one share.
+    /// For the target of one of several tasks: its number, from 0. The target gets only that task's share of each
+    /// batch, and must tell it from the others. All changes of one key in a batch are in one share.
     package var task: Int?
 
     /// Whether the broker keeps the last message of each route. Such a sink writes whole batches, whatever its option
@@ -57,8 +57,8 @@ package struct SinkDefinition: Sendable, Equatable, Codable {
         last?.to.input ?? id > forgetsUpTo ?? .min ? last : nil
     }
 
-    /// The name as topics and HTTP headers allow it: any other byte is written as "-" and its hexadecimal digits. Use it
-    /// together with the id, because two names may give the same.
+    /// The name as topics and HTTP headers allow it: any other byte is written as "-" and its hexadecimal digits. Use
+    /// it together with the id, because two names may give the same.
     package var plainName: String {
         name.utf8.map { byte in
             let letter: Character = Character(Unicode.Scalar(byte))

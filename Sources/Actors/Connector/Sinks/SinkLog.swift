@@ -4,9 +4,10 @@ package import Log
 /// Stores a sink's progress in the event log, so that the sink continues after a crash with the batch that it recorded
 /// last. Opening it fences earlier writers, so only one process records batches for a sink.
 ///
-/// The topic `_dataprism.sink.<name>.<id>` ends with the last ``SinkRecord``. Before it are the rows that a batch has left
-/// to the next one, in chunks, with the key `<place> <chunk>`. The rows that the sink has skipped are in a second topic,
-/// whose name ends with `.dead`, with their place as the key. An append may be repeated, so equal keys count once.
+/// The topic `_dataprism.sink.<name>.<id>` ends with the last ``SinkRecord``. Before it are the rows that a batch has
+/// left to the next one, in chunks, with the key `<place> <chunk>`. The rows that the sink has skipped are in a second
+/// topic, whose name ends with `.dead`, with their place as the key. An append may be repeated, so equal keys count
+/// once.
 ///
 /// The second topic is also the memory for ``SkippedRows``. A hash follows each place. A batch
 /// that undoes skipped changes adds their hashes, in chunks, with the key `withheld <epoch> <chunk>`.
@@ -72,8 +73,8 @@ package actor SinkLog {
         deadLetters = TopicPartition(dead, 0)
     }
 
-    /// Passes on the records that have a key, as far as they are within `count` offsets of the end. Returns whether there
-    /// were offsets before those.
+    /// Passes on the records that have a key, as far as they are within `count` offsets of the end. Returns whether
+    /// there were offsets before those.
     @discardableResult
     static func read(
         _ partition: TopicPartition, _ log: any EventLog, last count: Int64 = .max,
@@ -193,7 +194,8 @@ package actor SinkLog {
         return rows
     }
 
-    /// The skipped changes that a new batch may undo. For a recorded batch that ends with an epoch, those that it did undo.
+    /// The skipped changes that a new batch may undo. For a recorded batch that ends with an epoch, those that it did
+    /// undo.
     func skippedRows(undoneAt end: Epoch?) async throws(LogError) -> SkippedRows {
         if skipped == nil { skipped = last == nil ? SkippedRows() : try await readSkippedRows() }
         guard let end else { return skipped ?? SkippedRows() }

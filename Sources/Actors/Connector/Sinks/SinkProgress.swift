@@ -12,8 +12,9 @@ package import Log
 /// publish ──a part has arrived──► prepare, with the next part
 /// publish ──one row is refused──► (examine) ──► pass ──► open, with the next part; or else pause ──► open
 /// ```
-/// A step that fails is tried again after a pause. Each part is recorded before it goes out, so after a crash no row goes
-/// out together with other rows than before. A row is passed only right after a refusal, when it has surely not arrived.
+/// A step that fails is tried again after a pause. Each part is recorded before it goes out, so after a crash no row
+/// goes out together with other rows than before. A row is passed only right after a refusal, when it has surely not
+/// arrived.
 package struct SinkProgress: Sendable {
     package enum Step: Sendable, Equatable {
         /// Make the target ready, and ask whether this batch has arrived. Outcome: `opened`.
@@ -25,8 +26,9 @@ package struct SinkProgress: Sendable {
         /// Wait until a later epoch is committed.
         case wait(after: Epoch)
         case pause(Duration)
-        /// Fetch the changes after an epoch, up to a point or else the newest one. If it `nets`, let the rows of different
-        /// workers cancel each other. The rows that the batch before has left come with them. Outcome: `taken`.
+        /// Fetch the changes after an epoch, up to a point or else the newest one. If it `nets`, let the rows of
+        /// different workers cancel each other. The rows that the batch before has left come with them. Outcome:
+        /// `taken`.
         case take(after: Epoch, upTo: SinkPoint?, nets: Bool)
         /// Have the target prepare the changes that were taken. Outcome: `prepared`.
         case prepare(SinkRecord)
@@ -129,8 +131,8 @@ package struct SinkProgress: Sendable {
 
     private var isBehind: Bool { if case .wait = step { false } else { true } }
 
-    /// The end of the last batch that was seen to arrive. The workers no longer have its rows. So a task that goes on with
-    /// their changes must not make it again, even if the target has lost its mark.
+    /// The end of the last batch that was seen to arrive. The workers no longer have its rows. So a task that goes on
+    /// with their changes must not make it again, even if the target has lost its mark.
     package var arrivedUpTo: Epoch { settings.arrivedUpTo }
 
     /// Whether the changes that were taken last are still needed.

@@ -10,7 +10,8 @@ package struct SinkPart: Sendable, Hashable {
     package var rows: Range<Int>?
     /// How many rows the slice has. 0 without ``rows``.
     package var size: Int = 0
-    /// The task whose share this is a part of. The shares of earlier tasks have arrived. nil if the batch is not divided.
+    /// The task whose share this is a part of. The shares of earlier tasks have arrived. nil if the batch is not
+    /// divided.
     package var task: Int?
 
     package init(slices: Int, slice: Int, rows: Range<Int>? = nil, size: Int = 0, task: Int? = nil) {

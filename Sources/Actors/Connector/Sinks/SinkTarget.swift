@@ -12,8 +12,8 @@ package protocol SinkTarget: Sendable {
     /// or if that cannot be known, the batch is prepared and published again with the same rows.
     func open(_ last: SinkRecord?) async throws(ConnectorError) -> Bool
 
-    /// Says what the target has that a new sink would overwrite or delete, such as `the table public.prices has rows`. nil
-    /// if it has nothing of that kind. It changes nothing, and may be called before ``open(_:)``.
+    /// Says what the target has that a new sink would overwrite or delete, such as `the table public.prices has rows`.
+    /// nil if it has nothing of that kind. It changes nothing, and may be called before ``open(_:)``.
     func foreignData() async throws(ConnectorError) -> String?
 
     /// Whether a row may replace one that another writer has put there under the same key. It changes nothing either.
@@ -106,9 +106,10 @@ package struct SinkRecord: Sendable, Hashable {
         self.note = note
     }
 
-    /// `1`, the writer, then epoch, clock and frontier of both points, `-` for what is not there, and the note if there is one.
-    /// If an input was exchanged or rows were netted, `2`, the inputs of both points and `net` or `-` take the place of the `1`.
-    /// If rows were refused, `3`, the part, `leaves` or `-`, and `inherits` or `-` come before all that.
+    /// `1`, the writer, then epoch, clock and frontier of both points, `-` for what is not there, and the note if there
+    /// is one. If an input was exchanged or rows were netted, `2`, the inputs of both points and `net` or `-` take the
+    /// place of the `1`. If rows were refused, `3`, the part, `leaves` or `-`, and `inherits` or `-` come before all
+    /// that.
     package var encoded: [UInt8] {
         func text(_ point: SinkPoint?) -> String {
             guard let point else { return "- - -" }

@@ -214,7 +214,8 @@ package actor SinkTask {
             + "To write there anyway, create the sink with take_over = true"
     }
 
-    /// The log must not name an epoch before its commit, because after a crash its number could stand for other records.
+    /// The log must not name an epoch before its commit, because after a crash its number could stand for other
+    /// records.
     private func append(_ record: SinkRecord) async throws(ConnectorError) {
         guard await feed.waitForCommit(of: record.to.epoch) else { throw ConnectorError("the sink has stopped") }
         try await logging { () async throws(LogError) in
@@ -289,7 +290,8 @@ package actor SinkTask {
         return .taken(upTo: point, count: SinkBatch.count(changes), gross: all + SinkBatch.count(rows))
     }
 
-    /// The dead letters that a new batch is to send again. For a recorded batch that ends with an epoch, those that it has.
+    /// The dead letters that a new batch is to send again. For a recorded batch that ends with an epoch, those that it
+    /// has.
     private func letters(sentAt end: Epoch?) async throws(ConnectorError) -> [SinkLetter] {
         guard retries || end != nil else { return [] }
         let all: [SinkLetter] = try await logging { () async throws(LogError) in try await log.letters() }

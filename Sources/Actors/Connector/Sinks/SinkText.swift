@@ -182,7 +182,8 @@ package struct SinkText {
         return rows
     }
 
-    /// The same as ``SinkRows/forEach(in:_:)``, for a target that also needs values of each row. The key is nil if there is none.
+    /// The same as ``SinkRows/forEach(in:_:)``, for a target that also needs values of each row. The key is nil if
+    /// there is none.
     package func forEach(
         of rows: SinkRows, in range: Range<Int>?,
         _ body: (_ key: UnsafeRawBufferPointer?, _ line: UnsafeRawBufferPointer, _ changes: Delta, _ row: Int) -> Void
@@ -367,7 +368,8 @@ extension SinkText {
     /// The columns by which a row names its parent, and those of the parent.
     package typealias Link = (child: [Int], parent: [Int])
 
-    /// Puts parents before their children. The removed rows come last, children first. So each part can be written by itself.
+    /// Puts parents before their children. The removed rows come last, children first. So each part can be written by
+    /// itself.
     package func ordered(_ rows: SinkRows, by links: [Link]) -> SinkRows {
         guard !links.isEmpty else { return rows }
         var entries: [SinkRows.Entry] = []

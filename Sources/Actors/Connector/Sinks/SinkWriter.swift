@@ -27,6 +27,7 @@ package struct SinkCall: Sendable, Codable, Equatable {
     package var record: SinkRecord? { encoded.flatMap { SinkRecord(Array($0.utf8)) } }
 }
 
+/// The result of a ``SinkCall``, in a form that can be sent between nodes.
 package struct SinkAnswer: Sendable, Codable, Equatable {
     package var count: Int64 = 0
     package var hasArrived: Bool = false

@@ -2,8 +2,9 @@ internal import Dataflow
 
 /// The changes that a sink has skipped, and that no later change has undone yet.
 ///
-/// The target never had them. So the change that undoes one is withheld: it would hit an equal row that did arrive. Changes
-/// are known by a hash of the row and its sign. With a key, any later change of that key undoes one, and goes out.
+/// The target never had them. So the change that undoes one is withheld: it would hit an equal row that did arrive.
+/// Changes are known by a hash of the row and its sign. With a key, any later change of that key undoes one, and goes
+/// out.
 struct SkippedRows {
     /// For each hash, how often the change was skipped, and the offset of its last dead letter.
     private var changes: [UInt64: (count: Int, offset: Int64)] = [:]

@@ -28,8 +28,8 @@ extension TaskBatch {
     }
 }
 
-/// The newest columns of a group's tables. A task that copies tables takes them while it runs, so that the group's other
-/// tables do not pause.
+/// The newest columns of a group's tables. A task that copies tables takes them while it runs, so that the group's
+/// other tables do not pause.
 final class LiveSchemas: Sendable {
     private let state: Mutex<(version: Int, byTopic: [String: TableSchema])> = Mutex((0, [:]))
 

@@ -4,8 +4,8 @@ internal import Threads
 
 /// A thread for code that blocks, such as a C library's. The thread ends when this object is released.
 ///
-/// Everything that a task awaits in ``run(_:)`` comes back to this thread, so ordinary `async` code may call the library
-/// in between. Child tasks share the thread, and stand still while it blocks.
+/// Everything that a task awaits in ``run(_:)`` comes back to this thread, so ordinary `async` code may call the
+/// library in between. Child tasks share the thread, and stand still while it blocks.
 package final class DedicatedThread: TaskExecutor {
     private let jobs: JobThread = JobThread()
 

@@ -4,8 +4,8 @@ package import Log
 /// A source with one position for all its splits, which several tasks can share: files, and Kafka.
 ///
 /// Each task has the splits of some of the table's partitions (``ConnectorWriter/share``). It begins at the source's
-/// position, and keeps a copy of its own from then on. When the number of tasks changes, the copies are joined again. So
-/// a source with one task has the position that it has always had.
+/// position, and keeps a copy of its own from then on. When the number of tasks changes, the copies are joined again.
+/// So a source with one task has the position that it has always had.
 package protocol DividedSource: ConnectorSource {
     /// The position from which the tasks begin, if they must agree on more than `position` says. By default, nil.
     func start(from position: WholePosition?, partitionCount: Int) throws(ConnectorError) -> WholePosition?

@@ -68,7 +68,8 @@ package final class SourceTask: Sendable {
         var orderedAt: Int64?
     }
 
-    /// The name of the position with the last ``PartitionAppend/orderedAt``. The next task may run where the clock is behind.
+    /// The name of the position with the last ``PartitionAppend/orderedAt``. The next task may run where the clock is
+    /// behind.
     private static let orderName: String = "ordered at"
     /// The least distance between two such times, in microseconds. A look-up dates the rows of a copy into that gap.
     private static let orderStep: Int64 = 1000
@@ -191,8 +192,8 @@ package final class SourceTask: Sendable {
         if lag.records == 0 { noteCaughtUp() }
     }
 
-    /// Says that the task has submitted all that the other side had when the task began. Its tables are live as soon as the
-    /// log has these batches.
+    /// Says that the task has submitted all that the other side had when the task began. Its tables are live as soon as
+    /// the log has these batches.
     package func noteCaughtUp() {
         let meter: SourceMeter = host.meter
         guard !meter.figures.hasCaughtUp else { return }
@@ -203,8 +204,8 @@ package final class SourceTask: Sendable {
         signal.notify()
     }
 
-    /// For a source whose tables have different phases, which its lag cannot tell. It returns when the log has all batches
-    /// that were submitted and then these phases. So no node shows a later batch without knowing the phases.
+    /// For a source whose tables have different phases, which its lag cannot tell. It returns when the log has all
+    /// batches that were submitted and then these phases. So no node shows a later batch without knowing the phases.
     ///
     /// - Parameter phases: by topic. A table that is left out keeps the phase that the log has.
     package func declare(_ phases: [String: SourcePhase]) async throws(ConnectorError) {
@@ -212,7 +213,8 @@ package final class SourceTask: Sendable {
         try await host.meter.declare(phases)
     }
 
-    /// Takes the declared phases back once the log has all batches that were submitted. The lag then tells the phases again.
+    /// Takes the declared phases back once the log has all batches that were submitted. The lag then tells the phases
+    /// again.
     package func endDeclarations() async throws(ConnectorError) {
         guard host.meter.figures.declared != nil else { return }
         try await flush()
@@ -233,7 +235,8 @@ package final class SourceTask: Sendable {
         host.meter.progress.open(topics: topics, finder: finder)
     }
 
-    /// Tells readers how far the task has read, as soon as the log has all batches that were submitted. It appends nothing.
+    /// Tells readers how far the task has read, as soon as the log has all batches that were submitted. It appends
+    /// nothing.
     package func reach(_ report: SourceProgress.Report) {
         state.withLock { state in
             if state.pending.size > 0 {
@@ -463,7 +466,8 @@ package final class SourceTask: Sendable {
         return positions.bytes.count + positions.count * PositionLog.recordCost
     }
 
-    /// Lets a log in Kafka keep the order of the commits of captured tables. Returns the time of the appends, if any needs one.
+    /// Lets a log in Kafka keep the order of the commits of captured tables. Returns the time of the appends, if any
+    /// needs one.
     private func order(_ appends: inout [PartitionAppend]) async throws(ConnectorError) -> Int64? {
         guard appends.contains(where: { orderedTopics.contains($0.partition.topic) }) else { return nil }
         var last: Int64? = state.withLock { $0.orderedAt }

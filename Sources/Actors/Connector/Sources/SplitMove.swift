@@ -1,8 +1,8 @@
 /// Says what a task of a source must do before it reads, so that two tasks never own one split. It does no I/O.
 ///
-/// Among a source's positions is a *plan*: the tables and the number of tasks for which they were written. If that is no
-/// longer true, task 0 moves the splits, and the others wait for its new plan. Each step can be repeated until that is
-/// written. So after a crash, the next task 0 begins again.
+/// Among a source's positions is a *plan*: the tables and the number of tasks for which they were written. If that is
+/// no longer true, task 0 moves the splits, and the others wait for its new plan. Each step can be repeated until that
+/// is written. So after a crash, the next task 0 begins again.
 package enum SplitMove {
     /// The tables and the number of tasks for which a source's positions were written. This is a stored format.
     package struct Plan: Codable, Sendable {

@@ -12,7 +12,8 @@ package import Dataflow
 /// - the status: `report` the lag, and `note` or `show` what users should know.
 /// - `RESET` and `DROP`: implement `reset` and `drop`. No task runs meanwhile, and they are called again after a
 ///   crash.
-/// - `CREATE CONNECTION`: list its options in the description's `connection`. Connect only to what `OutboundAccess` gives.
+/// - `CREATE CONNECTION`: list its options in the description's `connection`. Connect only to what `OutboundAccess`
+///   gives.
 /// - checks, and sources without columns: implement `probe`.
 /// - `plan stop`: make it a `RetentionReportingConnector`, which says for how long the other side keeps records.
 /// - tests: write a `Side` for `testbed/conformance.py`.
@@ -20,8 +21,9 @@ package protocol SplitSource: Sendable {
     /// Runs one task, until its splits have ended, an error occurs or it is cancelled. After an error, it is called
     /// again.
     ///
-    /// It has a thread of its own (``DedicatedThread``), so it may block in a C library. It must notice `Task.isCancelled`
-    /// within a moment: tasks are cancelled and run anew when they move, and when a table joins or leaves their group.
+    /// It has a thread of its own (``DedicatedThread``), so it may block in a C library. It must notice
+    /// `Task.isCancelled` within a moment: tasks are cancelled and run anew when they move, and when a table joins or
+    /// leaves their group.
     func run(_ task: SourceTask) async throws(ConnectorError)
 
     /// Lets a table begin again, as if it were new. By default, all positions are removed.
