@@ -154,7 +154,7 @@ extension Generations {
             do throws(CoordinationError) {
                 try await group.perform(RestoreDataflow(source: source))
             } catch {
-                // A single node also gives up a snapshot that it cannot read for now, because no other node could take
+                // A single node gives up a snapshot even after a temporary failure, because no other node could take
                 // over.
                 let isDamage = error.code == .sourceFailed
                 guard isDamage || error.code == .superseded && context.cluster == nil, !Task.isCancelled else {

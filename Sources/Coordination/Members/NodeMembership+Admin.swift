@@ -15,7 +15,7 @@ package enum AdminAction: Sendable, Hashable {
 }
 
 extension NodeMembership {
-    /// Appends an operator's request and reads it back.
+    /// Appends an administrator's request and reads it back.
     ///
     /// - Throws: ``CoordinationError``: `refused` with the reason if the request is not possible, or `conflict` if it
     ///   was not accepted.

@@ -5,7 +5,9 @@ internal import Logging
 
 /// Makes a snapshot before a join or a drain that cannot be a ``Move``, so that the pause is short.
 ///
-/// If that takes too long or fails, the next generation begins without it.
+/// ``MembershipLoop`` asks ``allows(_:)`` before it appends an assignment, which is held back until the preparation is
+/// done. If the snapshot takes too long or fails, the generation begins without it. But if records were deleted, work
+/// moves only once some snapshot has been verified, because the nodes' memory may be the last copy of the state.
 @NodeActor final class MovePreparation {
     private let context: NodeContext
     private let control: ControlLog

@@ -112,7 +112,7 @@ internal import Logging
         (topic.tables.map(\.schema.id) + state.readers(ofTopic: topic.plan.name)).compactMap { state.catalog[$0] }
     }
 
-    /// Why none of the topic's records can be deleted until an operator acts. nil if there is no such reason.
+    /// Why none of the topic's records can be deleted until an administrator acts. nil if there is no such reason.
     private func obstacle(of topic: ControlState.Topic) -> String? {
         if let pause = membership.pause { return pause }
         if context.configuration.snapshots?.interval == nil {

@@ -13,7 +13,7 @@ package struct LogTrouble: Sendable, Hashable, Codable {
         /// The storage cannot be reached, fails or is damaged.
         case storage
 
-        /// The problem in words, for operators.
+        /// The problem in words, for administrators.
         package var text: String {
             switch self {
             case .diskFull: "the log's disk is full, so it takes no records"
