@@ -237,8 +237,7 @@ package actor WorkerActor {
     /// The most dataflows that may be interrupted at once. Each keeps its frames on the thread's stack.
     private static let interruptedMax: Int = 4
 
-    /// Gives a short time slice to each dataflow beside the main one that is not interrupted, and to the writing of
-    /// snapshots.
+    /// Gives a short time slice to each backfill that is not interrupted, and to the writing of snapshots.
     private func letOtherBuildsWork() {
         guard !isMainWorking, interrupted.count < Self.interruptedMax else { return }
         for dataflow in readable where !interrupted.contains(dataflow.id) {
@@ -317,8 +316,7 @@ package actor WorkerActor {
         countsAgainAt = MonotonicClock.nanoseconds + max(Self.countInterval, Self.countShare * took)
     }
 
-    /// Nothing but the spill reads the rows of a view that is being built. So queries and the main dataflow can go on
-    /// meanwhile.
+    /// Lets queries and the main dataflow run while a backfill spills. That is safe, as nothing else reads its rows.
     private func pauseSpill(of dataflow: WorkerDataflow) {
         guard dataflow.isBesideMain, dataflow.isRunning, timeSlice.isOver(after: TimeSlice.length) else { return }
         let before: Int64 = exchange(&countsAgainAt, with: .max)
