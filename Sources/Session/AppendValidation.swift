@@ -4,11 +4,12 @@ package import Dataflow
 package import Log
 internal import Reading
 
-/// What becomes of appended records, as far as this is known at once. It decodes them just as the sources of their
-/// topic will.
+/// Predicts which of the records being appended the tables will refuse, so that the sender can be told at once. It
+/// decodes the records exactly as the sources of their topic will. A record counts as refused if no table of the topic
+/// accepts it.
 ///
-/// Whether a record is late depends on the records before it in its partition. That is added from a ``LateForecast``,
-/// or when it has been judged. A record counts as refused if no table of the topic accepts it.
+/// Decoding cannot tell whether a record is late, because that depends on the records before it in its partition.
+/// Lateness is added afterwards, from a ``LateForecast`` or once the record has been judged.
 package struct AppendValidation: Sendable {
     package struct Problem: Sendable {
         /// The record's number in the request, from 0.

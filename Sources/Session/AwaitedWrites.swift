@@ -7,7 +7,7 @@ internal import Synchronization
 
 /// The value of the setting `wait_for`: the writes that a session's queries must see.
 package final class AwaitedWrites: Sendable {
-    /// As the client has written it.
+    /// The setting's value as the client has written it.
     package let text: String
     fileprivate let writes: WantedWrites
     /// The epochs that are known to have the writes, by the relations that were read. Later queries need not ask again.
@@ -21,7 +21,7 @@ package final class AwaitedWrites: Sendable {
     private static let textBytesMax: Int = 64 << 10
     fileprivate static let epochsMax: Int = 100
 
-    /// nil if the text is no list of tokens and positions.
+    /// Fails if the text is not a list of tokens and positions.
     init?(_ text: String) {
         guard text.utf8.count <= Self.textBytesMax else { return nil }
         var writes = WantedWrites()

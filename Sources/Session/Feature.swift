@@ -2,7 +2,14 @@ package import Coordination
 package import Dataflow
 package import SQL
 
-/// Statements and jobs that a module adds to a node. docs/internals.md says how to write one.
+/// A set of statements and background jobs that a module adds to a node.
+///
+/// `Session` runs SQL without depending on the modules for releases, corrections, roles and so on. Each of those
+/// modules provides a `Feature`, and the node collects them in ``Features``. A session offers the features' statements
+/// to the parser, and tells each feature before it changes the catalog. The driver runs the features' jobs. Where a
+/// session needs a particular feature, it finds it by a narrower protocol such as ``DraftFeature``.
+///
+/// docs/internals.md says how to write a feature.
 package protocol Feature: Sendable {
     var statements: [any CustomStatement.Type] { get }
 
@@ -81,7 +88,7 @@ package protocol AmendingFeature: Feature {
     func amend(_ tables: [AmendedTable], acceptsLoss: Bool, _ context: Action.Context) async throws(SessionError)
         -> String
 
-    /// The same as a part of a transaction's change.
+    /// Returns the operations that amend the tables as a part of a transaction's change, and what to tell the client.
     func operations(amending tables: [AmendedTable], acceptsLoss: Bool, _ catalog: Catalog, _ context: Action.Context)
         async throws(SessionError) -> ([CatalogOperation], notices: [String])
 }
@@ -116,7 +123,7 @@ package struct Features: Sendable {
 
 /// A statement whose columns a client may ask for before it runs.
 package protocol RowStatement: CustomStatement {
-    /// nil if they are those of the bound statement.
+    /// The columns of the result, or nil if only binding the statement can tell them.
     static var resultColumns: [ColumnSchema]? { get }
 }
 
@@ -124,8 +131,8 @@ extension RowStatement {
     package static var resultColumns: [ColumnSchema]? { nil }
 }
 
-/// It always runs in a transaction, which keeps writers out while it checks rows.
+/// A statement that checks existing rows. It always runs in a transaction, which keeps writers out during the check.
 package protocol RowCheckingStatement: CustomStatement {}
 
-/// It changes rights, and may do so in a transaction. See ``HeldGrant``.
+/// A statement that changes rights, and may do so inside a transaction. See ``HeldGrant``.
 package protocol RightsStatement: CustomStatement {}

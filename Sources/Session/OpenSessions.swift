@@ -5,14 +5,14 @@ internal import Synchronization
 
 /// A session that lives as long as its client's connection, as other sessions see it.
 package final class OpenSession: Sendable {
-    /// As in `pg_stat_activity`.
+    /// The values of the column `state` in `pg_stat_activity`.
     package enum State: String, Sendable {
         case active, idle
         case inTransaction = "idle in transaction"
         case inFailedTransaction = "idle in transaction (aborted)"
     }
 
-    /// What it does now. Times are microseconds since 1970.
+    /// What the session is doing now. Times are microseconds since 1970.
     package struct Activity: Sendable {
         package var application: String = ""
         package var state: State = .idle
@@ -80,13 +80,14 @@ package final class OpenSession: Sendable {
     }
 }
 
-/// The open sessions of a node.
+/// The registry of a node's sessions that have a connection. Through it, one session can list the others, cancel their
+/// statements or end them.
 package final class OpenSessions: Sendable {
     private let sessions: Mutex<[Int32: OpenSession]> = Mutex([:])
     /// When the node began, in microseconds since 1970.
     package let start: Int64 = WallClock.microseconds
 
-    /// In the order of their pids.
+    /// The open sessions, sorted by pid.
     package var all: [OpenSession] { sessions.withLock { Array($0.values) }.sorted { $0.pid < $1.pid } }
 
     package subscript(pid pid: Int32) -> OpenSession? { sessions.withLock { $0[pid] } }

@@ -3,10 +3,10 @@ package import Dataflow
 package import Log
 internal import SQL
 
-/// A query with all its arguments, as one client may run it. It needs no session, so it can be kept and run again.
+/// A query with all its arguments, planned for one client. It needs no session, so it can be kept and run again.
 ///
-/// It has the rights, policies and definitions of the moment at which it was made. Ask ``isCurrent(among:)`` before each run,
-/// and make it anew if that says no.
+/// The query has the rights, policies and definitions of the moment at which it was made. Call ``isCurrent(among:)``
+/// before each run, and prepare the query again if the answer is false.
 package struct PreparedQuery: Sendable {
     /// Queries with equal identities give equal rows at equal epochs and times, whoever has made them.
     package struct Identity: Hashable, Sendable {
@@ -20,7 +20,7 @@ package struct PreparedQuery: Sendable {
         package var epoch: Epoch
         /// See ``StatementResult/frontier``.
         package var frontier: Frontier?
-        /// It includes what the sub-queries of policies have read.
+        /// Describes what the run has read, including what the sub-queries of policies have read.
         package var probes: [ShardProbe]
         package var notice: String?
         /// See ``StatementResult/stoppedTables``.
@@ -33,7 +33,8 @@ package struct PreparedQuery: Sendable {
     package let relations: [RelationID]
     /// Whether its rows may change with the time alone.
     package let readsClock: Bool
-    /// Whether it reads the node's own state, or calls a volatile function. No probe tells when its rows change then.
+    /// Whether the query reads the node's own state or calls a volatile function. If so, no probe tells when its rows
+    /// change.
     package let isUnsteady: Bool
     fileprivate let text: String
     fileprivate let client: Client
@@ -51,7 +52,8 @@ package struct PreparedQuery: Sendable {
             isUnsteady: isUnsteady, text: text, client: client, settings: settings, rights: rights, catalog: catalog)
     }
 
-    /// The same query under later definitions, which are known not to change what it means.
+    /// Returns a copy of the query for a later catalog. The caller must know that the query means the same in that
+    /// catalog.
     func under(_ later: Catalog) -> PreparedQuery {
         PreparedQuery(
             identity: identity, columns: columns, relations: relations, readsClock: readsClock, isUnsteady: isUnsteady,
@@ -77,7 +79,7 @@ package struct PreparedQuery: Sendable {
         return try await sessions.open(own, for: client).run(self, at: pin, clock: clock)
     }
 
-    /// nil if it must run in the ordinary way.
+    /// Runs the query as a ``QueryProgram``. Returns nil if it must run in the ordinary way.
     private func runProgram(among sessions: Sessions, at pin: PinnedEpoch?, after: Frontier, clock: Int64) async -> Run?
     {
         let runtime: NodeRuntime = sessions.runtime

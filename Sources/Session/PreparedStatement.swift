@@ -6,11 +6,11 @@ package final class PreparedStatement: Sendable {
     package let text: String
     /// The types of `$1` and so on. One that the client has declared has the `oid` that it gave.
     package let parameters: [ColumnSchema]
-    /// nil if it gives no rows.
+    /// The columns of the result, or nil if the statement returns no rows.
     package let columns: [ColumnSchema]?
     /// nil for a text without a statement.
     let statement: ParsedStatement?
-    /// nil if its values are put in as quoted texts.
+    /// The statement's plan, or nil if its arguments are put into it as quoted texts.
     let plan: CachedPlan?
     let shared = PlanSlot()
 

@@ -5,10 +5,16 @@ internal import Glibc
 internal import Synchronization
 internal import Threads
 
-/// Runs queries, nearly all on threads of their own, and shares out the node's places, time and memory among them.
+/// Runs a node's queries, and shares threads, time and memory among them so that heavy queries cannot starve light
+/// ones.
 ///
-/// Once it has its rows, each query starts as a short one. After `shortTime` it becomes a long one. Long queries have
-/// their own places and a lower priority, so they never keep short ones waiting.
+/// A session registers a query with `enter` and removes it with ``leave(_:)``. In between, the query is listed and can
+/// be cancelled. Nearly every query runs on a thread of its own; one that only sorts a few rows runs on its caller's
+/// thread.
+///
+/// Once its input has been read, a query starts as a short one, and waits if too many short ones are running. After
+/// `shortTime` it becomes a long one. Long queries have their own limit and a lower priority, so they never keep short
+/// ones waiting. A query that would exceed the limit of long queries is ended.
 package final class QueryScheduler: Sendable {
     struct Limits {
         /// How many short queries may run at once. Further ones wait.
@@ -24,12 +30,12 @@ package final class QueryScheduler: Sendable {
     }
 
     private let limits: Limits
-    /// Who needs more of it than there is ends.
+    /// The memory that queries share. A query that needs more than is left fails.
     package let memory: MemoryBudget
 
     private struct State {
         var running: [Int: RunningQuery] = [:]
-        /// Since when each query that has a thread has had it.
+        /// For each query that has a thread, by id, the time at which it got the thread.
         var threads: [Int: ContinuousClock.Instant] = [:]
         /// The queries that wait for a place. The first is woken when one may be free.
         var waiting: [RunningQuery] = []
@@ -54,7 +60,7 @@ package final class QueryScheduler: Sendable {
         self.measured = measured
     }
 
-    /// From now until ``leave(_:)``, operators can see the query and cancel it.
+    /// Registers a query. From now until ``leave(_:)``, the node's operators can see the query and cancel it.
     package func enter(
         _ text: String, before deadline: ContinuousClock.Instant, within share: RoleUse.Share? = nil,
         payers: [RoleShare] = []
@@ -196,7 +202,7 @@ package final class RunningQuery: Sendable {
     private let scheduler: QueryScheduler
     private let text: String
     private let memory: MemoryBudget.Share
-    /// The same memory, held against the limits of the client's roles.
+    /// Counts the query's memory against the limits of the client's roles too.
     fileprivate let share: RoleUse.Share?
     /// The roles whose CPU time it takes, and the time of its thread that they were charged.
     private let payers: [RoleShare]
@@ -300,7 +306,8 @@ package final class RunningQuery: Sendable {
         }
     }
 
-    /// On the query's own thread: keeps it within its roles' CPU time, a millisecond of work at a time.
+    /// Keeps the query within its roles' CPU time. The query's own thread calls it, and is charged after each
+    /// millisecond of work.
     private func rest() {
         guard !payers.isEmpty, case let now = ThreadClock.nanoseconds,
             now - charged.load(ordering: .relaxed) > 1_000_000

@@ -1,8 +1,8 @@
 package import Dataflow
 internal import Synchronization
 
-/// The rows of a result, in order. A caller that takes a batch also takes over its memory, so a slow client holds less
-/// and less of the node's memory.
+/// The rows of a result, in order and in batches. A caller that takes a batch also takes over its memory, so a result
+/// holds less of the node's memory the more of it has been sent.
 package final class Rows: Sendable {
     package let columns: [ColumnSchema]
     /// The rows that were there at once. A stream has more.

@@ -11,7 +11,7 @@ extension SQLSession {
     package enum RowsUse {
         /// A client gets them.
         case shown
-        /// They decide what a statement writes.
+        /// The rows decide what a statement writes.
         case written
     }
 

@@ -156,7 +156,8 @@ extension SQLSession {
         return PreparedStatement(text, statement, parameters: parameters, columns: plan.columns, plan: plan)
     }
 
-    /// nil unless the text is a query that fits.
+    /// Prepares a query with a plan that sessions share. Returns nil if the text is not a query that can have such a
+    /// plan.
     private func prepareShared(_ text: String, declared: [ColumnSchema?]) async -> PreparedStatement? {
         guard sharesPlans, Self.mayBeQuery(text) else { return nil }
         do throws(SessionError) {

@@ -13,7 +13,8 @@ extension SQLSession {
     /// The most bytes of rows that are sent without asking whether the client reads them.
     private static let bytesAtOnceMax: Int = 256 << 10
 
-    /// nil unless the statement with this name has had a program, or is a command such as BEGIN.
+    /// Returns the prepared statement with this name if it has had a program or is a command such as BEGIN, and nil
+    /// otherwise.
     package func quickStatement(named name: String) -> PreparedStatement? {
         prepared.named[name].flatMap { $0.command != nil || $0.shared.hasProgram ? $0 : nil }
     }
@@ -55,7 +56,7 @@ extension SQLSession {
         return answer?.batches
     }
 
-    /// nil if the statement must run in the ordinary way.
+    /// Runs the statement as a ``QueryProgram``. Returns nil if it must run in the ordinary way.
     func runProgram(of known: PreparedStatement, _ values: [Datum]) async throws(SessionError) -> StatementResult? {
         let hasDeclined: Bool = known.shared.takeDeclined()
         guard let kept: CachedPlan = known.plan, let statement = known.statement,

@@ -54,7 +54,8 @@ extension SQLSession {
         return made
     }
 
-    /// It spares other statements a place in the cache, and a second parse.
+    /// Guesses from its beginning whether a text is a query. This keeps other statements out of the cache of plans, and
+    /// saves parsing them twice.
     static func mayBeQuery(_ text: String) -> Bool {
         let start: Substring = text.drop(while: \.isWhitespace)
         let word: String = start.prefix(6).prefix(while: \.isLetter).lowercased()
@@ -82,7 +83,7 @@ extension SQLSession {
         } catch { return nil }
     }
 
-    /// Without `values`, the statement is only described.
+    /// Makes a plan that sessions can share. If `values` is nil, the statement is only described.
     private func makePlan(_ given: ParsedStatement, _ types: [ColumnSchema?], _ values: [Datum]?, _ catalog: Catalog)
         async throws(SessionError) -> SharedPlan?
     {

@@ -88,7 +88,7 @@ extension SQLSession {
         }
     }
 
-    /// The same for a text that the session has seen before.
+    /// Handles a transaction command that is given as text, if the session has seen that text before.
     package func controlAtOnce(text: String) -> String? { controlAtOnce(prepared.commands[text]?.command) }
 
     func execute(_ command: TransactionCommand) async throws(SessionError) -> StatementResult {

@@ -143,7 +143,7 @@ extension SQLSession {
 }
 
 extension BoundStatement {
-    /// What it does to the catalog. nil for nothing.
+    /// The statement's changes of the catalog, or nil if it makes none.
     package var operations: [CatalogOperation]? {
         switch self {
         case .create(let deployment, _): [.create(deployment)]

@@ -4,7 +4,8 @@ package import Dataflow
 package import SQL
 
 extension SessionBackend {
-    /// For a client that does not wait for the copy of a table's new columns. nil if it has none.
+    /// Returns the notice for a client that does not wait until a table's new columns are copied, or nil if no column
+    /// needs a copy.
     package func copyNotice(of table: TableSchema, _ catalog: Catalog) -> String? {
         guard runtime.connectors.copiesTables(table), table.lineage?.origins.contains(nil) == true else {
             return nil

@@ -29,12 +29,12 @@ package struct SessionError: Error, Hashable, Sendable, CustomStringConvertible 
     package var column: String?
     package var dataType: String?
     package var constraint: String?
-    /// Where it happened, such as the line of a COPY.
+    /// Where the error happened, such as the line of a COPY.
     package var context: String?
     /// PostgreSQL's function that reports it. Only set where drivers look at it.
     package var routine: String?
-    /// For a row that waits for a recorded function: its whole error. That has the arguments, which the client may
-    /// have no right to read.
+    /// The full error of a row that waits for a recorded function. It contains the call's arguments, which the client
+    /// may have no right to read.
     package private(set) var question: String?
 
     package init(_ origin: Origin, _ code: SQLState, _ message: String, hint: String? = nil) {

@@ -38,9 +38,9 @@ package struct SessionSettings: Sendable {
     package var acceptsLoss: Bool = false
     /// The modes with which transactions begin.
     var transactionModes: TransactionModes = TransactionModes()
-    /// Those of the running transaction. Only ``SQLSession/shownSettings`` has them.
+    /// The modes of the running transaction. Only ``SQLSession/shownSettings`` sets them.
     var runningModes: TransactionModes?
-    /// For a statement that COMMIT may bind again: the temporary relations that it saw.
+    /// The temporary relations that a statement saw, kept because COMMIT may bind the statement again.
     var temporary: TemporaryRelations?
     var user: String = "dataprism"
     var isSuperuser: Bool = true
@@ -95,7 +95,7 @@ extension TextStyle {
 }
 
 extension SessionSettings {
-    /// For the queries of work that takes as long as its table is large.
+    /// Settings without time limits, for internal queries whose duration grows with the size of a table.
     package static var withoutTimeouts: SessionSettings {
         var settings: SessionSettings = SessionSettings()
         settings.statementLimit = noLimit

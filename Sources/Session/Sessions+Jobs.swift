@@ -13,7 +13,7 @@ package final class NodeStop: Sendable {
 }
 
 extension Sessions {
-    /// While this node drives, runs the jobs of its features. It ends when it is cancelled.
+    /// Runs the jobs of the node's features whenever this node is the driver. Returns when its task is cancelled.
     package func runJobs() async {
         await runtime.jobs.run {
             guard await runtime.drives else { return [] }
@@ -25,7 +25,7 @@ extension Sessions {
 }
 
 extension EventWatch {
-    /// As ``next(within:)``, for a client that may cancel.
+    /// Waits like ``next(within:)``, but throws if the client cancels.
     package func wait(within limit: Duration = EventWatch.silenceMax) async throws(SessionError) {
         guard await next(within: limit) else { throw .cancelled }
     }

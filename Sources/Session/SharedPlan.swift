@@ -3,9 +3,10 @@ internal import Dataflow
 internal import SQL
 internal import Synchronization
 
-/// The plan of a prepared query for all sessions whose rights give the binder the same answers.
+/// The plan of a prepared query, shared by all sessions whose rights give the binder the same answers.
 ///
-/// It has no value of any user or session. Those are its ``sessionArguments``, which follow the query's parameters.
+/// The plan contains no value that belongs to a user or a session. Such values are its ``sessionArguments``, which are
+/// passed after the query's own parameters.
 final class SharedPlan: Sendable {
     let statement: ParsedStatement
     let parameters: [ColumnSchema]
@@ -24,9 +25,10 @@ final class SharedPlan: Sendable {
     let program: QueryProgram?
     /// Whether the program gives the arguments of calls of `set_config`, which the session then makes.
     let configures: Bool
-    /// These arguments, if all are literals or parameters. No program need run then.
+    /// The session arguments as expressions, if all of them are literals or parameters. No program is needed to compute
+    /// them then.
     let plainSettingOperands: [Expression]?
-    /// nil if it was bound for a client that may do everything.
+    /// The answers about rights that the binder got, or nil if the plan was bound for a client that may do everything.
     private let answers: RightsAnswers.AnswerLog?
     /// Set if a policy has put the names of these roles into the plan.
     private let roles: Set<String>?
@@ -34,7 +36,7 @@ final class SharedPlan: Sendable {
     /// Whether the ordinary path has run it.
     let hasRunLarge: Atomic<Bool> = Atomic(false)
 
-    /// nil if a parameter has no type.
+    /// Fails if a parameter has no type.
     init?(
         _ statement: ParsedStatement, _ plan: QueryPlan, reading relations: [RelationID], _ found: Parameters,
         answers: RightsAnswers?, _ rights: Rights?, _ catalog: Catalog
@@ -78,7 +80,7 @@ final class SharedPlan: Sendable {
             && answers.parts.allSatisfy { limited.restriction?($0.key).map(RightsAnswers.AllowedPart.init) == $0.value }
     }
 
-    /// nil unless it has ``plainSettingOperands``.
+    /// Returns the values of ``plainSettingOperands`` for these arguments, or nil if the plan has no such operands.
     func settingOperands(_ arguments: [Datum]) -> [Datum]? {
         var values: [Datum] = []
         for operand in plainSettingOperands ?? [] {
@@ -170,7 +172,7 @@ final class RightsAnswers: Sendable {
 
     var log: AnswerLog { noted.withLock { $0 } }
 
-    /// The same catalog, whose answers are noted here.
+    /// Returns a copy of the catalog whose answers about rights are recorded in this object.
     func listening(to limited: Catalog) -> Catalog {
         var catalog: Catalog = limited
         catalog.refusal = { use, id in

@@ -3,12 +3,13 @@ internal import Dataflow
 internal import SQL
 internal import Synchronization
 
-/// The plans of prepared queries, which all sessions of a node share. All go when a definition changes.
+/// A node's cache of the plans of prepared queries, so that sessions that send the same text plan it only once. The
+/// whole cache is emptied when a definition changes.
 package final class SharedPlans: Sendable {
     /// All that decides a plan, apart from the definitions and the client's rights.
     struct PlanKey: Hashable {
         let text: [UInt8]
-        /// nil for a parameter whose type the query decides.
+        /// The declared types of the parameters. An element is nil if the query decides that parameter's type.
         let types: [ColumnSchema?]
         let style: TextStyle
         let searchPath: [String]
@@ -34,7 +35,8 @@ package final class SharedPlans: Sendable {
         /// The plans that were made or used lately, and the others. An empty list says that the text has none.
         var recent: [PlanKey: [SharedPlan]] = [:]
         var older: [PlanKey: [SharedPlan]] = [:]
-        /// For plans that were bound with their values. nil inside for one that no program can run.
+        /// The programs of plans that were bound with their values. A stored nil means that no program can run the
+        /// plan.
         var programs: [QueryPlan: QueryProgram?] = [:]
         /// The size of the texts of `recent`, once for each plan.
         var bytes: Int = 0
@@ -62,7 +64,8 @@ package final class SharedPlans: Sendable {
     /// A plan takes about a hundred times the memory of its text. There are at most twice 512 of them.
     private static let planBytesMin: Int = 512
     private static let recentBytesMax: Int = 256 << 10
-    /// For one key: the plans for different rights, and for different values where the planner needs a constant.
+    /// The most plans that one key may have. A text gets several plans for different rights, and for different values
+    /// where the planner needs a constant.
     private static let variantsMax: Int = 32
     private static let programsMax: Int = 512
 
@@ -79,7 +82,7 @@ package final class SharedPlans: Sendable {
         }
     }
 
-    /// The same for a ticket's definitions.
+    /// Returns the number that stands for the definitions of a ticket.
     func number(of ticket: LookUpTicket) -> Int {
         state.withLock { state in
             if state.ticket != ticket.serial {
@@ -90,7 +93,8 @@ package final class SharedPlans: Sendable {
         }
     }
 
-    /// nil if nobody has planned the text yet. Empty if that has failed.
+    /// Returns the cached plans of a text: nil if it has not been planned yet, and an empty list if planning has
+    /// failed.
     func plans(for key: PlanKey, _ catalog: Catalog) -> [SharedPlan]? {
         state.withLock { state in
             state.follow(catalog)
@@ -101,7 +105,7 @@ package final class SharedPlans: Sendable {
         }
     }
 
-    /// Without a plan, it notes that the text has none.
+    /// Caches a plan. If `plan` is nil, records that the text cannot have a shared plan.
     func add(_ plan: SharedPlan?, for key: PlanKey, _ catalog: Catalog) {
         state.withLock { state in
             guard state.catalog == catalog else { return }
@@ -176,7 +180,7 @@ final class PlanSlot: Sendable {
 
     private let state: Mutex<SlotState> = Mutex(SlotState())
 
-    /// Whether it has had a plan with a program.
+    /// Whether the slot's plan has a program.
     var hasProgram: Bool { state.withLock { $0.plan?.program != nil } }
 
     func plan(on basis: Basis) -> SharedPlan? { state.withLock { $0.basis == basis ? $0.plan : nil } }

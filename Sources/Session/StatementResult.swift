@@ -2,7 +2,7 @@ package import Dataflow
 package import Log
 internal import SQL
 
-/// What one statement did. Each protocol puts it in its own words.
+/// The outcome of one statement, independent of the protocol. Each protocol turns it into its own messages.
 package struct StatementResult: Sendable {
     package enum Effect: Sendable {
         case created(Relation.Kind)
@@ -32,11 +32,11 @@ package struct StatementResult: Sendable {
     package var epoch: Epoch?
     /// A frontier that covers everything that was read or written.
     package var frontier: Frontier?
-    /// For a commit: one point of the log that stands for all its records.
+    /// After a commit, one point of the log that covers all records of the transaction.
     package var point: Frontier?
     /// Stopped tables that the rows depend on. The rows show their last known state.
     package var stoppedTables: [String] = []
-    /// Those of the ``stoppedTables`` that are stale only until their source has loaded or copied them.
+    /// The ``stoppedTables`` that are stale only until their source has loaded or copied them.
     package var loadingTables: [String] = []
 
     package init(_ effect: Effect, notice: String? = nil) {

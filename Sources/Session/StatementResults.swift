@@ -11,7 +11,7 @@ package struct StatementResults: AsyncSequence, AsyncIteratorProtocol {
         self.rest = rest
     }
 
-    /// For a text whose only statement has run already.
+    /// Makes the results of a text whose only statement has run already.
     init(session: SQLSession, answered result: StatementResult) {
         self.init(session: session, rest: [])
         ready = [result]

@@ -5,7 +5,8 @@ package import Dataflow
 internal import Log
 internal import Synchronization
 
-/// The statistics that plans on this node have needed lately. They come from samples, so they cost ingest nothing.
+/// Caches the statistics of the relations that plans on this node have needed lately. The statistics come from samples,
+/// so they add no cost to ingestion.
 package final class StatisticsCache: Sendable {
     private struct Entry {
         /// nil if the relation could not be read.
@@ -13,7 +14,7 @@ package final class StatisticsCache: Sendable {
         let time: ContinuousClock.Instant = .now
     }
 
-    /// For one statement. It notes the relations whose statistics it lacks.
+    /// One statement's access to the cache. It records the relations whose statistics were missing.
     package final class Use: Sendable {
         private let cache: StatisticsCache
         private let since: ContinuousClock.Instant
@@ -61,7 +62,8 @@ package final class StatisticsCache: Sendable {
         return found
     }
 
-    /// Of a table without a key, it has the first records of each partition.
+    /// Computes statistics from a sample of the relation. For a table without a key, the sample is the first records of
+    /// each partition.
     package static func sample(_ relation: Relation, _ services: any CatalogService & RowService) async throws
         -> RowStatistics
     {

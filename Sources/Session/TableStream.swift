@@ -3,7 +3,8 @@ internal import Dataflow
 internal import Glibc
 internal import Synchronization
 
-/// The answer of a query that shows records of one table in the order of their arrival. It is made while it is taken.
+/// Streams the answer of a query that shows records of one table in the order of their arrival. The rows are produced
+/// as the client takes them, so the whole answer is never in memory.
 actor TableStream {
     private var scan: TableScan?
     private let plan: QueryPlan
@@ -17,7 +18,7 @@ actor TableStream {
     /// An answer of fewer bytes is complete before its statement returns.
     private static let firstBytes: Int = 4 << 20
 
-    /// nil if the plan does more with the fragment's rows than to show them.
+    /// Fails if the plan does more with the fragment's rows than show them.
     init?(_ scan: TableScan, then plan: QueryPlan, own: [Delta]) {
         let (fragment, table): (QueryFragment, TableSchema) = (scan.fragment, scan.schema)
         guard plan.graph.nodes.count == 1, fragment.top == nil, fragment.isAnalyzed != true,
@@ -102,7 +103,7 @@ package final class ResultSlot<Value: Sendable>: @unchecked Sendable {
         sem_post(isThere)
     }
 
-    /// nil if it has not come within 20 ms.
+    /// Waits for the value, and returns nil if it has not come within 20 ms.
     package func wait() -> Value? {
         var end: timespec = timespec()
         clock_gettime(CLOCK_REALTIME, &end)

@@ -3,7 +3,12 @@ internal import Dataflow
 internal import Log
 internal import SQL
 
-/// A transaction of one session, from its beginning to its end.
+/// The state of one session's transaction, from its beginning to its end.
+///
+/// The changes that its statements make are collected in ``work``, and take effect only at COMMIT. A savepoint is a
+/// copy of ``work``, so ROLLBACK TO restores that copy. This object also holds what must last as long as the
+/// transaction: its lock for changing tables, the epoch that its queries read, and the rights that COMMIT must check
+/// again.
 final class Transaction {
     /// Is told whether what it belongs to was committed.
     typealias Ending = (isolated SQLSession, _ isCommitted: Bool) -> Void
@@ -13,7 +18,8 @@ final class Transaction {
         let work: TransactionWork
         let isReadOnly: Bool
         let endingCount: Int
-        /// What it and the savepoints before it keep of their own.
+        /// The bytes that the copies of this savepoint and of all earlier ones take in addition to the transaction's
+        /// work.
         let bytes: Int
     }
 
@@ -27,15 +33,15 @@ final class Transaction {
     /// Whether a statement has read or written. From then on, the isolation level stays.
     var hasBegunWork: Bool = false
     var work: TransactionWork = TransactionWork()
-    /// Its right to change tables. nil until it asks for one.
+    /// The lock that lets the transaction change tables, or nil until it asks for one.
     var lock: TableLock?
-    /// What it has found out from ``work``, by table.
+    /// For each table, what has been derived from ``work`` so far.
     var transactionTables: [RelationID: TransactionTable] = [:]
     var reservation: MemoryBudget.Share?
-    /// Its value of now(), in microseconds since 1970.
+    /// The transaction's value of now(), in microseconds since 1970.
     let clock: Int64 = WallClock.microseconds
     var writeCount: Int32 = 0
-    /// What it has read, if it is SERIALIZABLE.
+    /// The relations that the transaction has read, if it is SERIALIZABLE.
     var read: Set<RelationID> = []
     var savepoints: [Savepoint] = []
     /// The epoch that all its queries read, once the first has pinned it.
@@ -44,13 +50,14 @@ final class Transaction {
     var firstCatalog: Catalog?
     /// The rights of all roles when it pinned its epoch.
     var firstPolicy: Policy?
-    /// Whether it has waited for the sources before it pinned its epoch.
+    /// Whether the transaction has waited for the sources before it pinned its epoch.
     var hasAwaitedSources: Bool = false
-    /// Whether it has changed rows of which its client may not read all columns.
+    /// Whether the transaction has changed rows of which the client may not read all columns.
     var hidesRows: Bool = false
     /// What its statements have needed. COMMIT asks again.
     var needed: [(demands: [Demand], catalog: Catalog)] = []
-    /// They are called in reverse order at the end, and with false when a savepoint from before them is rolled back to.
+    /// The callbacks that run in reverse order when the transaction ends. A rollback to a savepoint calls those that
+    /// were added after the savepoint, with false.
     var endings: [Ending] = []
 
     init(_ modes: TransactionModes, isImplicit: Bool) {

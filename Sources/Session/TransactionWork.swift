@@ -32,7 +32,8 @@ struct TransactionWork {
     private(set) var created: [RelationID: Deployment] = [:]
     var topics: [String: Rows] = [:]
     var amendments: [PendingAmendment] = []
-    /// For tables that it has created or restarted, the next numbers of those columns that have given some.
+    /// For each table that the transaction has created or restarted, the next number of each column that has given out
+    /// numbers.
     var numbers: [RelationID: [String: Int64]] = [:]
     /// COMMIT waits for these views, even if they were created for the background.
     var refreshed: Set<RelationID> = []
@@ -48,7 +49,7 @@ struct TransactionWork {
     var addedRules: [AddedRule] = []
     /// What SET CONSTRAINTS has said, by name. nil stands for all.
     var deferrals: [String?: Bool] = [:]
-    /// For each table that it has written, the constraints that it knew then.
+    /// For each table that the transaction has written, the constraints that the table had at that time.
     var rules: [RelationID: Set<TableRule>] = [:]
 
     /// The version that a table had before the transaction altered it.
@@ -97,7 +98,7 @@ struct TransactionWork {
 }
 
 extension [CatalogOperation] {
-    /// The same, but none of these views is built in the background.
+    /// Returns these operations, changed so that none of `views` is built in the background.
     func awaiting(_ views: Set<RelationID>) -> [CatalogOperation] {
         map { operation in
             guard case .create(var deployment) = operation, views.contains(deployment.relation.id) else {

@@ -2,17 +2,18 @@ package import Coordination
 package import Dataflow
 package import SQL
 
-/// A job whose state is a ``JobRecord`` in the control log.
+/// A job of several steps that survives the failure of any node, because its state is a ``JobRecord`` in the control
+/// log.
 ///
-/// The driver runs it, so it goes on whichever node fails. A session only writes the first record, and waits. Each workflow
-/// has a function without effects, which says what is due. So any node can go on at any step.
+/// A session only writes the first record, and waits; the driver takes the steps. Each workflow has a function without
+/// side effects that says which step is due, so a new driver can continue at any step.
 package protocol Workflow: Job {
     associatedtype Record
 
     /// Picks its own kind of record.
     static var record: (JobRecord) -> Record? { get }
     var sessions: Sessions { get }
-    /// That of its record.
+    /// The number of the workflow's ``JobRecord``.
     var number: Int { get }
 
     mutating func advance(_ record: Record, _ catalog: Catalog, _ version: Int64) async throws(SessionError) -> Wake

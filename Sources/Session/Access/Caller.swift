@@ -4,7 +4,12 @@ package import Coordination
 package import Dataflow
 internal import Log
 
-/// A client as the node's rules see it. It asks ``Rights`` before each act, and writes the audit log.
+/// Checks what a client may do, and writes the audit log of what the client does.
+///
+/// Rights can change while a session is open, so code asks ``rights()`` before each operation instead of keeping the
+/// answer. Throughout this module, rights that are nil mean that nothing restricts the client: it is the node itself or
+/// the administrator, or the node asks for no log-in. Copies of a `Caller` share one client, so all of them follow a
+/// `SET ROLE`.
 package struct Caller: Sendable {
     private final class State: Sendable {
         let client: Mutex<Client>
@@ -24,7 +29,8 @@ package struct Caller: Sendable {
 
     func follow(_ session: SessionFacts) { state.client.withLock { $0.session = session } }
 
-    /// What it may do now. nil if no rule holds for it.
+    /// Returns what the client may do now, or nil if nothing restricts the client. Throws if its log-in has expired or
+    /// was revoked.
     package func rights() async throws(SessionError) -> Rights? {
         let client: Client = client
         if [.node, .anyone, .admin].contains(client.identity), client.session.role == nil { return nil }
@@ -118,7 +124,7 @@ package struct Caller: Sendable {
 }
 
 extension Catalog {
-    /// The same catalog, which shows and binds only what these rights allow.
+    /// Returns a copy of the catalog that shows and binds only what `rights` allow.
     package func limited(to rights: Rights?) -> Catalog {
         guard let rights, !rights.mayDoAll else { return self }
         var limited: Catalog = self

@@ -7,13 +7,14 @@ package import Synchronization
 /// Takes what a GRANT or a REVOKE would do, for its transaction.
 package final class HeldGrant: Sendable {
     package let change: Mutex<(operations: [AccessOperation], needs: [Demand])> = Mutex(([], []))
-    /// For a release: the rights as its earlier statements have left them.
+    /// In a release, the rights of all roles as the release's earlier statements have left them.
     package let access: Access?
 
     package init(after access: Access? = nil) { self.access = access }
 }
 
-/// In a transaction, GRANT and REVOKE are checked at once. COMMIT makes them behind its change of the catalog, and before its rows.
+/// In a transaction, GRANT and REVOKE are checked at once but take effect at COMMIT: after the transaction's change of
+/// the catalog, and before its rows are written.
 extension SQLSession {
     func hold(grant action: Action, in open: Transaction, _ catalog: Catalog) async throws(SessionError)
         -> StatementResult
@@ -70,7 +71,8 @@ extension Action.Context {
 }
 
 extension TransactionWork {
-    /// For each relation that it has altered or truncated, the version that gets its grants.
+    /// Maps each relation that the transaction has altered or truncated to the new version, which gets the relation's
+    /// grants.
     var successors: [RelationID: RelationID] {
         operations.deployments.reversed().reduce(into: [:]) { successors, new in
             if let former: RelationID = new.succeeds {
@@ -79,7 +81,8 @@ extension TransactionWork {
         }
     }
 
-    /// Its grants on what it has not dropped. What it has created gets other ids if COMMIT binds it again.
+    /// Returns the transaction's grants, without those on relations that it has dropped. The relations that it has
+    /// created get other ids if COMMIT binds its statements again, so the grants on them are translated.
     func grants(asIn committed: Catalog?, _ newest: Catalog) -> [AccessOperation] {
         let dropped: Set<RelationID> = Set(operations.dropped)
         let successors: [RelationID: RelationID] = successors

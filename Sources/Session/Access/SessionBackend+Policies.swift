@@ -26,7 +26,7 @@ extension SessionBackend {
         } catch { throw SessionError(error) }
     }
 
-    /// These policies of a relation, as they must be written after a change of names to mean the same.
+    /// Rewrites the policies of `table` so that they mean the same after `renames`.
     package func follow(
         _ policies: [RowPolicy], on table: Relation, through renames: [CatalogOperation], _ before: Catalog
     )
@@ -110,7 +110,7 @@ extension CatalogOperation {
 }
 
 extension RowCondition {
-    /// As CREATE POLICY takes it, with the settings that its result depends on.
+    /// The condition in the syntax of CREATE POLICY, with the settings that its result depends on.
     fileprivate var clause: String {
         guard zone != nil || readsDayFirst == true else { return "(\(presentText))" }
         return

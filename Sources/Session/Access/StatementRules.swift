@@ -205,7 +205,8 @@ extension Caller {
 }
 
 extension [CatalogOperation] {
-    /// If they are a release, the schemas in which versions are inactive. These belong to nobody.
+    /// If these operations are a release, returns the schemas that hold its inactive versions. Nobody owns those
+    /// schemas.
     fileprivate func schemasOfRelease(_ catalog: Catalog) -> Set<String> {
         guard contains(where: { if case .job(.release) = $0 { true } else { false } }) else { return [] }
         var all: Catalog = catalog
@@ -215,8 +216,9 @@ extension [CatalogOperation] {
         return Set(all.namespaces.keys.filter(all.isForInactiveVersions))
     }
 
-    /// If they are a release, what it touches without needing to own it: the relations that only follow, its new versions
-    /// of existing ones, and the other versions of the releases that give way.
+    /// If these operations are a release, returns the relations that the release touches without needing to own them:
+    /// those that are only rebuilt because their input changes, its new versions of existing relations, and the
+    /// inactive versions of the releases that it ends.
     fileprivate func carriedByRelease(_ catalog: Catalog) -> Set<RelationID> {
         guard case .job(.release(let release))? = last else { return [] }
         var ids: [RelationID?] = dropped.filter { catalog.standsBy($0) }

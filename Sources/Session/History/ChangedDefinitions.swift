@@ -2,8 +2,11 @@ internal import Coordination
 internal import Dataflow
 internal import SQL
 
-/// Finds the definitions that one change makes different, by writing each object that it touches as SQL before and after.
-/// So statements, releases and the node's own work get the same history, and a new version with the same SQL gets none.
+/// Finds the definitions that one change of the catalog alters, for the history.
+///
+/// It prints each object that the change touches as SQL, before and after, and compares the texts. So statements,
+/// releases and the node's own work all get the same kind of history, and a new version with the same SQL gets no
+/// entry.
 struct ChangedDefinitions {
     private let operations: [CatalogOperation]
     private let before: Catalog

@@ -1,8 +1,9 @@
 internal import Actors
 internal import Synchronization
 
-/// Lets a few subscriptions begin at a time, in the order in which they came. So thousands that come at once leave room for
-/// the node's other work. One that takes long loses its place, and goes on beside the others.
+/// Limits how many subscriptions begin at the same time, so that thousands that arrive at once leave room for the
+/// node's other work. Subscriptions are admitted in the order of their arrival. A subscription that takes long to begin
+/// stops counting against the limit, and continues beside the others.
 final class AdmissionQueue: Sendable {
     private struct AdmissionQueueState {
         var waiting: ArraySlice<AsyncSignal> = []

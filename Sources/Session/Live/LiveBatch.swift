@@ -1,11 +1,13 @@
 package import Log
 
-/// What one epoch means for the subscriptions of one client. With these updates, all of them show the rows of that epoch.
+/// The updates that one epoch brings for the subscriptions of one client. Once the client has applied them, all its
+/// subscriptions show the rows of that epoch.
 package struct LiveBatch: Sendable {
     package let epoch: Epoch
     /// The positions of other systems that the epoch covers, as far as the client may know them.
     package let position: String?
-    /// At most one for each subscription. A heartbeat has updates without rows, which only bring newer tokens.
+    /// There is at most one update for each subscription. In a heartbeat, the updates have no rows and only bring newer
+    /// tokens.
     package let updates: [LiveUpdate]
     /// The subscriptions that have ended, by their ids. The others go on.
     package let failures: [(id: Int, error: SessionError)]

@@ -2,7 +2,8 @@ internal import Coordination
 package import Dataflow
 internal import Synchronization
 
-/// How the rows of a live query have changed. All subscribers of the query share this object, and the bytes that are made of it.
+/// A change of the rows of a live query. All subscribers of the query share this object and its encoded bytes, so the
+/// work does not grow with the number of subscribers.
 package final class LiveChanges: Sendable {
     /// Where the rows of an ordered query go and come. First remove, and then insert.
     package struct Order: Sendable {

@@ -1,7 +1,7 @@
 package import Dataflow
 package import Log
 
-/// What the live queries of a node are and have done, for its metrics.
+/// The gauges and counters of a node's live queries, which the node reports as metrics.
 package struct LiveFigures: Sendable {
     package internal(set) var subscribers: Int = 0
     /// The distinct queries that the subscribers follow.

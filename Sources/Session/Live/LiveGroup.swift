@@ -1,15 +1,18 @@
 package import Coordination
 package import Dataflow
 
-/// The subscriptions of one client, for any protocol. Their changes come together, in one batch for each epoch.
+/// The subscriptions of one client, whatever its protocol. Their changes are delivered together, in one ``LiveBatch``
+/// for each epoch.
 ///
-/// The group follows the client's rights. It ends when the log-in expires or is revoked, when it is closed, and when it is released.
+/// The group follows changes of the client's rights. It ends when the log-in expires or is revoked, when it is closed,
+/// or when the last reference to it is released.
 package final class LiveGroup: Sendable {
     package static let subscriptionsMax: Int = 1_000
 
     private let outbox: LiveOutbox
     private let sessions: Sessions
-    /// Only the first subscription needs it. From then on, the node knows the group's present client.
+    /// The client as it was when the group was made. Only the first subscription uses it; from then on, the node tracks
+    /// the group's client.
     private let firstClient: Client
 
     package init(for client: Client, _ sessions: Sessions) {

@@ -3,7 +3,8 @@ internal import Dataflow
 internal import Log
 internal import Synchronization
 
-/// The batches that one client has still to take. If the client falls behind, they are merged into their net change.
+/// Holds the batches that one client has not taken yet. If the client falls behind, the batches are merged into their
+/// net change, so that a slow client holds less memory.
 final class LiveOutbox: Sendable {
     /// An update, or the end, of the subscription with a number that no other one on the node has.
     struct QueuedItem: Sendable {
@@ -56,7 +57,8 @@ final class LiveOutbox: Sendable {
         func merged(_ batches: [QueuedBatch]) -> QueuedBatch { LiveOutbox.merged(batches) }
     }
 
-    /// Each batch weighs this besides its rows. So 64 small ones wait apart before they are merged.
+    /// The bytes that each batch counts for in addition to its rows. With this weight, up to 64 small batches wait
+    /// separately before they are merged.
     private static let batchWeight: Int = 16 << 10
     private static let weightMin: Int = 1 << 20
     private static let merger = Merger()

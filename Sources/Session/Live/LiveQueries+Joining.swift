@@ -342,7 +342,8 @@ extension LiveQueries {
 }
 
 extension PreparedQuery {
-    /// Whether it reads the node's own state, or calls a volatile function.
+    /// Whether the query reads the node's own state or calls a volatile function, so that its rows can change without a
+    /// write.
     fileprivate var readsWhatNoWriteChanges: Bool {
         isUnsteady
             && (relations.isEmpty

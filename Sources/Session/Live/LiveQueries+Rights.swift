@@ -280,7 +280,7 @@ extension Policy {
 }
 
 extension Relation {
-    /// Its name without its schema, and without a function's parameters.
+    /// The relation's name without its schema, and without a function's parameters.
     fileprivate var word: Substring { localName.prefix { $0 != "(" } }
 
     fileprivate var keepsOrSendsRows: Bool {

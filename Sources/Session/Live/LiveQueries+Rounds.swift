@@ -24,7 +24,7 @@ extension LiveQueries {
     /// What one run has found.
     struct RunOutcome: Sendable {
         var content: SharedQuery.QueryContent
-        /// nil if they are the same as before.
+        /// The query's new probes, or nil if they have not changed.
         var probes: [ShardProbe]?
         var changes: LiveChanges?
         /// Whether the sub-queries of a query that goes row by row have other results now.
@@ -322,7 +322,8 @@ extension SharedQuery {
 }
 
 extension PreparedQuery {
-    /// nil unless the query can be applied to the changes of one relation. That is `subject`, if there is one.
+    /// Returns the query in a form that can be applied directly to the changes of one relation, or nil if it has no
+    /// such form. If `subject` is given, only that relation is tried.
     fileprivate func rowByRow(over subject: RelationID?, _ catalog: CatalogState) -> RowByRowQuery? {
         let plan: QueryPlan = plan
         return (subject.map { [$0] } ?? relations).lazy.filter { catalog[$0]?.hasShards == true }
@@ -331,7 +332,7 @@ extension PreparedQuery {
 }
 
 extension RowByRowQuery {
-    /// What it makes of some batches. Other tasks get the thread in between.
+    /// Applies the query to `batches`. Other tasks can use the thread between the batches.
     @concurrent func results(of batches: [Delta], hidesRows: Bool) async throws(SessionError) -> [Delta] {
         var results: [Delta] = []
         var rest: ArraySlice<Delta> = batches[...]

@@ -3,10 +3,18 @@ internal import Coordination
 internal import Dataflow
 internal import Log
 
-/// Keeps all live queries of a node current.
+/// Keeps the results of all subscribed queries of a node current, without running every query again at every epoch.
 ///
-/// One loop goes from epoch to epoch. At each step, it fetches the changes of the relations that are followed, finds the
-/// queries whose probes cover them, and has these catch up. Nothing else is woken.
+/// A client's subscriptions form a ``LiveGroup``. Subscriptions that must have equal rows share one ``SharedQuery``,
+/// which runs once for all of them. A run of a query leaves probes, which describe the rows that it has read.
+///
+/// One loop goes from committed epoch to committed epoch. At each step it fetches the changes of the relations that
+/// queries read, finds the queries whose probes cover those changes, and brings only these queries up to date. Queries
+/// whose rows can change without a write are run again by a timer. The updates wait in each group's ``LiveOutbox``
+/// until the client takes them.
+///
+/// The loop runs only while there are groups or followed relations. All state of the shared queries and their
+/// subscribers belongs to this actor.
 actor LiveQueries {
     /// The most subscriptions of a node.
     static let subscribersMax: Int = 100_000
@@ -43,7 +51,7 @@ actor LiveQueries {
     /// When the first log-in expires, in microseconds since 1970.
     var firstExpiry: Int64 = .max
     var figures = LiveFigures()
-    /// Those who wait for a step that begins after now.
+    /// The callers of ``synchronize()`` that wait for the next step to begin and end.
     private var awaitingStep: [CheckedContinuation<Result<Void, SessionError>, Never>] = []
     private var seconds: Int = 0
 

@@ -1,7 +1,7 @@
 package import Dataflow
 package import SQL
 
-/// What a client asks to follow, and how.
+/// Describes a subscription that a client asks for: what to follow, and with which options.
 package struct LiveRequest: Sendable {
     package enum Subject: Sendable {
         /// The rows of a materialized view or a table with a key. `rows` may choose some of them by a key or a condition.

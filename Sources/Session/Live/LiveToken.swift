@@ -2,13 +2,15 @@ internal import Coordination
 internal import Dataflow
 internal import Log
 
-/// What a subscriber's token says: `PLACE~KIND~CHECKSUM~COLUMNS`, and a ``TokenSigner``'s signature unless the client is an
-/// administrator.
+/// The parsed form of the token with which a subscriber resumes a subscription.
 ///
-/// For a query that goes row by row, the place is a token of ``ResumeTokens``. For any other, it is `EPOCH-0`. The kind is
-/// empty if the subscriber has all rows of the relation. The checksum is that of the subscriber's rows. It is empty if
-/// nobody has read them. The last field is a hash of the columns that the subscriber was told. Tokens of 0.6.0 have the same
-/// first two fields, and neither a checksum nor that hash.
+/// The text is `PLACE~KIND~CHECKSUM~COLUMNS`, followed by a ``TokenSigner``'s signature unless the client is an
+/// administrator. For a query that is applied to changes row by row, PLACE is a token of ``ResumeTokens``; for any
+/// other query it is `EPOCH-0`. KIND is empty if the subscriber has all rows of the relation. CHECKSUM covers the
+/// subscriber's rows, and is empty if the node has not read them. COLUMNS is a hash of the columns that the subscriber
+/// was told.
+///
+/// Tokens of release 0.6.0 have the same first two fields, and neither the checksum nor the hash.
 struct LiveToken: Sendable {
     let text: String
     let epoch: Epoch
@@ -21,7 +23,7 @@ struct LiveToken: Sendable {
     private static let checksumDigits: Int = 16
     private static let signatureDigits: Int = 24
 
-    /// nil if no node has written this text.
+    /// Fails if the text does not have the form of a token.
     init?(_ text: String) {
         let fields = text.split(separator: "~", omittingEmptySubsequences: false)
         let isOfRelation: Bool = text.hasPrefix("s")

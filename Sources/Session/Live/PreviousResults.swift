@@ -1,6 +1,7 @@
 internal import Dataflow
 
-/// What subscribers have had in the last seconds. With it, one that comes back soon gets the changes that it has missed.
+/// Remembers the results that subscribers have had in the last seconds, so that a subscriber that reconnects soon gets
+/// only the changes that it has missed.
 struct PreviousResults {
     enum ResultKey: Hashable {
         /// The rows of a query that runs again after each change.

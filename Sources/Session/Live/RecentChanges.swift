@@ -1,7 +1,8 @@
 internal import Dataflow
 internal import Log
 
-/// A relation's changes of the last seconds. They serve subscribers that come back soon, and runs that began at an earlier epoch.
+/// Keeps a relation's changes of the last seconds. They are needed by subscribers that reconnect soon, and by runs of a
+/// query that began at an earlier epoch.
 struct RecentChanges {
     /// How long changes are kept, and how long they are followed after the last subscriber has gone.
     static let time: Duration = .seconds(30)
@@ -15,7 +16,7 @@ struct RecentChanges {
         let came: ContinuousClock.Instant = .now
     }
 
-    /// It has all changes after this epoch.
+    /// All changes after this epoch are kept.
     private var floor: Epoch
     private var entries: ArraySlice<Entry> = []
     private let memory: MemoryBudget.Share
@@ -48,7 +49,8 @@ struct RecentChanges {
         }
     }
 
-    /// nil if they are forgotten, or were fetched together with others.
+    /// Returns the changes after `epoch` up to `end`. Returns nil if they are no longer kept, or cannot be separated
+    /// from changes that were fetched together with them.
     func rows(after epoch: Epoch, upTo end: Epoch = .max) -> [Delta]? {
         let count: Int = entries.reversed().prefix { $0.upTo > epoch }.count
         let wanted: ArraySlice<Entry> = entries.suffix(count).prefix { $0.after < end }

@@ -65,7 +65,7 @@ extension SQLSession {
 }
 
 extension PreparedQuery {
-    /// The same query with these of its columns. nil if it lacks any.
+    /// Returns a copy of the query that shows only the `wanted` columns, or nil if the query lacks one of them.
     fileprivate func showing(_ wanted: [ColumnSchema]?, byPosition: Bool = false) -> PreparedQuery? {
         guard let wanted, wanted != columns else { return self }
         var plan: QueryPlan = plan

@@ -8,12 +8,12 @@ internal import SQL
 final class LiveStep {
     let pin: PinnedEpoch
     let catalog: CatalogState
-    /// The same for the queries, which all share this one.
+    /// ``catalog`` in the form that queries need. All queries share this value.
     let catalogOfQueries: Catalog
     /// The first part of the tokens of this epoch, by the relation and the epoch of its rows.
     var places: [RelationID: (epoch: Epoch, text: String)] = [:]
     var positions: [[RelationID]: CoveredPositions] = [:]
-    /// For the relations of a group, those that are stale at this step.
+    /// Maps the relations that a group reads to those among them that are stale at this step.
     var stale: [[RelationID]: Set<RelationID>] = [:]
 
     init(_ changes: EpochChanges) {
@@ -25,7 +25,8 @@ final class LiveStep {
     var epoch: Epoch { pin.logPosition.epoch }
 }
 
-/// A query that one or more subscriptions follow. It runs once for all of them. Only ``LiveQueries`` touches it.
+/// A query that one or more subscriptions follow. It runs once for all of them. It is not thread-safe, so only the
+/// actor ``LiveQueries`` may use it.
 final class SharedQuery {
     /// Subscriptions with equal keys have equal rows.
     struct QueryKey: Hashable {
@@ -59,7 +60,7 @@ final class SharedQuery {
     /// What has happened since the subscribers were last up to date.
     struct Backlog {
         let since: LiveStep
-        /// For a query that goes row by row: the changes of its relation that concern it.
+        /// The pending changes of the query's relation that concern the query, if it is applied row by row.
         var changes: [Delta] = []
         /// Whether anything else that it has read may have changed.
         var needsRun: Bool = false
@@ -71,7 +72,7 @@ final class SharedQuery {
     let inlined: [RelationID]
     /// The materialized views whose failed rows could make its rows wrong. It fails while they have any.
     let completeViews: [RelationID]
-    /// nil until its first run has ended.
+    /// The query's present content, or nil until its first run has ended.
     var content: QueryContent?
     var backlog: Backlog?
     var entries: [ProbeIndex<SharedQuery>.ListedProbe] = []
@@ -113,7 +114,7 @@ final class SharedQuery {
         return step.pin.holds.oldest(over: (rowByRow.map { [$0.relation] } ?? prepared.relations) + inlined)
     }
 
-    /// For each relation and plain view that it reads, the epoch at which that is held.
+    /// Returns, for each relation and plain view that the query reads, the epoch at which that relation is held.
     func heldEpochs(at step: LiveStep) -> [Epoch?] {
         (prepared.relations + inlined).map { step.pin.holds.oldest(over: [$0])?.since.epoch }
     }
@@ -131,8 +132,7 @@ struct QueryUpdate {
     var changes: LiveChanges
     var isFirst: Bool = false
     var isReset: Bool = false
-    /// Whether it leads to the rows of other rights or definitions.
-    /// It then has the checksum of those rows.
+    /// The checksum of the new rows, if this update moves the subscriber to the rows of other rights or definitions.
     var checksumAfterMove: UInt64?
 
     var isMove: Bool { checksumAfterMove != nil }
@@ -188,7 +188,7 @@ final class Subscriber {
     let serial: Int
     weak var group: SubscriberGroup?
     var request: LiveRequest
-    /// Those that the client was told. Empty before the first binding.
+    /// The columns that the client was told. Empty until the query is first bound.
     var columns: [ColumnSchema] = [] { didSet { columnsHash = LiveToken.hash(of: columns) } }
     private(set) var columnsHash: UInt64 = 0
     /// nil until it has begun.
@@ -200,7 +200,8 @@ final class Subscriber {
     /// Whether a task is finding its query.
     var isBusy: Bool = true
     var isOver: Bool = false
-    /// That of the rows which the client has after all batches so far. nil if nobody has read them.
+    /// The checksum of the rows that the client has after all batches so far, or nil if the node has not read those
+    /// rows.
     var checksum: UInt64?
     /// When its last update was handed over. nil before the first.
     var lastSent: ContinuousClock.Instant?
@@ -219,12 +220,12 @@ final class Subscriber {
 final class SubscriberGroup {
     let outbox: LiveOutbox
     var client: Client
-    /// nil if no rule holds for the client.
+    /// The client's rights, or nil if nothing restricts the client.
     var rights: Rights?
     var signer: TokenSigner?
     /// The second of each period in which it gets its heartbeat.
     let slot: Int
-    /// In the order in which they came.
+    /// The group's subscribers, in the order in which they joined.
     var subscribers: [Subscriber] = []
     /// The epoch of its last batch.
     var epoch: Epoch = .min
@@ -260,7 +261,7 @@ final class FollowedRelation {
     var readers: [ObjectIdentifier: SharedQuery] = [:]
     /// The readers that have it among their ``SharedQuery/completeViews``.
     var readersOfAllRows: [ObjectIdentifier: SharedQuery] = [:]
-    /// When it last had a reader.
+    /// When a query last read the relation.
     var wanted: ContinuousClock.Instant = .now
 
     init(_ tokens: ResumeTokens, after epoch: Epoch, in budget: MemoryBudget) {

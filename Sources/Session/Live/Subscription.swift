@@ -4,7 +4,8 @@ package import Dataflow
 package import Log
 internal import Synchronization
 
-/// A stream with one subscription, as `SUBSCRIBE`, `LISTEN` and server-sent events have it. It ends when it is released.
+/// A stream that carries a single subscription, as `SUBSCRIBE`, `LISTEN` and server-sent events need it. The
+/// subscription ends when the last reference to this object is released.
 package final class Subscription: Sendable {
     /// What the client gets for one epoch.
     package struct LiveEvent: Sendable {

@@ -57,8 +57,8 @@ extension SessionSettings {
 }
 
 extension Client {
-    /// The same client with the `role` and the application's settings that are stored for it. nil if it has neither.
-    /// These two decide which rights and rows a client has, so they also hold for requests that open no session.
+    /// Returns the client with the `role` and the application's settings that are stored for it, or nil if neither is
+    /// stored. These decide which rights and rows a client has, so they also apply to requests that open no session.
     package func withStoredFacts(_ rights: Rights?, _ policy: Policy) -> Client? {
         guard policy.access.defaults?.settings.isEmpty == false else { return nil }
         var settings = SessionSettings()

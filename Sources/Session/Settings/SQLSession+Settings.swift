@@ -49,7 +49,8 @@ extension SQLSession {
         return shown
     }
 
-    /// nil stands for the value at the session's start. With `isLocal`, it holds until the transaction ends.
+    /// Changes a setting. A `value` of nil restores the value from the session's start. With `isLocal`, the change
+    /// lasts only until the transaction ends.
     func set(_ name: String, to value: String?, isLocal: Bool) throws(SessionError) {
         let text: String = value ?? history.initial.text(of: name) ?? ""
         var changed: SessionSettings = try settings.setting(name, to: text)

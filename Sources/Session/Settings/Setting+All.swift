@@ -7,7 +7,7 @@ extension Setting {
         $0.name.lowercased() < $1.name.lowercased()
     }
 
-    /// Those that a client is told whenever they change.
+    /// The settings whose values are reported to the client whenever they change.
     static let reported: [Setting] = [
         "application_name", "client_encoding", "DateStyle", "default_transaction_read_only", "in_hot_standby",
         "integer_datetimes", "IntervalStyle", "is_superuser", "server_encoding", "server_version",

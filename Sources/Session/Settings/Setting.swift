@@ -1,12 +1,12 @@
 internal import Dataflow
 internal import SQL
 
-/// A setting that SET, RESET and SHOW know. Each is a line of ``all``.
+/// Describes one setting that SET, RESET and SHOW know. ``all`` lists the settings.
 package struct Setting: Sendable {
-    /// As in `pg_settings.vartype`.
+    /// The values of the column `vartype` in `pg_settings`.
     package enum Kind: String { case bool, integer, string, `enum` }
 
-    /// As PostgreSQL writes it. Case does not matter.
+    /// The name as PostgreSQL spells it. Look-ups ignore its case.
     package let name: String
     package let summary: String
     package var kind: Kind = .string

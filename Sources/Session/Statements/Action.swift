@@ -2,18 +2,22 @@ package import Coordination
 package import Dataflow
 package import SQL
 
-/// What one of our own statements does to the node.
+/// A bound statement of Dataprism's own, such as `VERIFY`: the rights that it needs, and the code that carries it out.
+///
+/// A feature's statement returns an `Action` when it is bound. The session checks ``needs`` against the client's
+/// rights, and then calls ``body`` with a ``Context``. If another change of the catalog came first, the statement is
+/// checked and run again.
 package struct Action: StatementAction {
     /// What an action works with.
     package struct Context {
         package let sessions: Sessions
         package let caller: Caller
-        /// nil if no rule holds for the client.
+        /// The client's rights, or nil if nothing restricts the client.
         package let rights: Rights?
         /// The version of the catalog that the statement was checked against. A change that names it fails with a
         /// conflict if another came first. The statement is then checked and run again.
         package let version: Int64
-        /// nil if the client has none of its own.
+        /// The client's connection, or nil if it has none of its own.
         package let connection: OpenSession?
         /// Set if a change of rights must wait for COMMIT.
         package var held: HeldGrant?
@@ -28,12 +32,13 @@ package struct Action: StatementAction {
     let name: String
     /// What the client must be allowed.
     let needs: [Demand]
-    /// Whether it changes nothing. Only then may it run inside a transaction, because ROLLBACK cannot take it back.
+    /// Whether the action changes nothing. Only such an action may run inside a transaction, because ROLLBACK cannot
+    /// undo an action.
     let isReadOnly: Bool
     package var auditsItself: Bool
     /// The columns of its rows, for clients that ask before it runs.
     package var columns: [ColumnSchema]?
-    /// What it does to the session or its transaction, before `body` runs.
+    /// An optional step that changes the session or its transaction before `body` runs.
     package var onSession: (@Sendable (isolated SQLSession) async throws(SessionError) -> Void)? = nil
     let body: @Sendable (Context) async throws -> StatementResult
 
@@ -48,7 +53,7 @@ package struct Action: StatementAction {
         self.body = body
     }
 
-    /// For the audit log.
+    /// Describes the action for the audit log.
     func text(_ catalog: Catalog) -> String {
         needs.reduce(name) { text, need in
             switch need {
@@ -98,14 +103,14 @@ extension BoundStatement {
 }
 
 extension Action.Context {
-    /// For a change of rights that is only worked out.
+    /// Makes a context in which a change of rights is only collected in `held`, and not carried out.
     package init(_ backend: SessionBackend, rights: Rights?, holding held: HeldGrant) {
         self.init(
             sessions: backend.sessions, caller: backend.caller, rights: rights, version: 0, connection: nil,
             held: held)
     }
 
-    /// For a job. No rule holds for it, and no client waits.
+    /// Makes the context of a job of the node. No rights restrict a job, and no client waits for it.
     package init(ofNode sessions: Sessions) {
         self.init(
             sessions: sessions, caller: Caller(.node, sessions.runtime),

@@ -1,7 +1,8 @@
 package import Dataflow
 package import SQL
 
-/// The words for a relation after `ALTER`.
+/// The kind of relation that an `ALTER` statement names, such as `TABLE` or `SOURCE`. It parses those keywords, and
+/// checks that the named relation is of that kind.
 package struct AlteredKind: Sendable {
     private let kind: DefinitionKind
     /// Whether the statement calls its table a source.

@@ -2,7 +2,8 @@ internal import Coordination
 internal import Dataflow
 internal import SQL
 
-/// Has the connection notified whenever a view has changed. It is a subscription that sends only its tokens.
+/// The statement `LISTEN`, which notifies the connection whenever a view has changed. It is implemented as a
+/// subscription that sends only its tokens.
 struct Listen: CustomStatement {
     static let form: String = "LISTEN name"
 
@@ -22,7 +23,7 @@ struct Listen: CustomStatement {
     }
 }
 
-/// It ends when it is released.
+/// The subscription behind one `LISTEN`. It ends when the last reference to this object is released.
 final class Listening: Sendable {
     fileprivate static let countMax: Int = 100
 
@@ -68,7 +69,7 @@ extension SQLSession {
         }
     }
 
-    /// nil stands for all.
+    /// Stops listening to a channel, or to all channels if `channel` is nil.
     func unlisten(_ channel: String?) {
         let ended: [String: Listening] = channels.filter { channel == nil || $0.key == channel }
         for name in ended.keys { channels[name] = nil }

@@ -2,7 +2,8 @@ internal import Coordination
 internal import Dataflow
 internal import SQL
 
-/// A mode that keeps writers out takes the tables' locks. The weaker modes have nothing to keep out: readers take no lock.
+/// The statement `LOCK TABLE`. A mode that keeps writers out takes the tables' locks. The weaker modes do nothing,
+/// because readers take no locks.
 struct LockTables: CustomStatement {
     static let form: String = "LOCK [TABLE] names [IN mode MODE] [NOWAIT]"
     private static let weakModes: [String] = ["ACCESS SHARE", "ROW SHARE", "ROW EXCLUSIVE", "SHARE UPDATE EXCLUSIVE"]

@@ -69,13 +69,14 @@ extension SQLSession {
         return true
     }
 
-    /// Those of the transaction stay.
+    /// Releases the advisory locks of the session. Locks that the transaction holds stay.
     package func unlockAll() async {
         for name in Array(advisoryLocks.keys) { advisoryLocks[name]?.sessionCount = 0 }
         await releaseLocks { !$0.isOfTransaction }
     }
 
-    /// Of the locks that the session itself does not hold. Returns when others can take them.
+    /// Releases the locks that `isOver` accepts, except those held at the level of the session. Returns once others can
+    /// take them.
     func releaseLocks(where isOver: (AdvisoryLock) -> Bool) async {
         for (name, held) in advisoryLocks where held.sessionCount == 0 && isOver(held) {
             advisoryLocks[name] = nil

@@ -1,6 +1,7 @@
 package import Dataflow
 
-/// A column, and how an item of its table gives its value.
+/// One column of a system table. The table has a row for each `Item`, and the field computes the column's value from
+/// the item.
 package struct Field<Item>: Sendable {
     package let column: ColumnSchema
     package let value: @Sendable (Item) -> Datum?
@@ -9,7 +10,7 @@ package struct Field<Item>: Sendable {
         (column, self.value) = (ColumnSchema(name: name, type: type), value)
     }
 
-    /// The same column of a table whose items have such a part.
+    /// Adapts the field to a table whose items contain an `Item`, which `part` extracts.
     package func of<Whole>(_ part: @escaping @Sendable (Whole) -> Item) -> Field<Whole> {
         Field<Whole>(column.name, column.type) { [value] in value(part($0)) }
     }
@@ -38,12 +39,12 @@ package struct Field<Item>: Sendable {
         Field(name, .double) { value($0).map(Datum.double) }
     }
 
-    /// From microseconds since 1970.
+    /// Makes a `timestamptz` column from microseconds since 1970.
     package static func time(_ name: String, _ value: @escaping @Sendable (Item) -> Int64?) -> Field {
         Field(name, .timestamptz) { value($0).map(Datum.timestamptz) }
     }
 
-    /// From microseconds.
+    /// Makes an `interval` column from microseconds.
     package static func span(_ name: String, _ value: @escaping @Sendable (Item) -> Int64?) -> Field {
         Field(name, .interval) { value($0).map { .interval(Interval(microseconds: $0)) } }
     }

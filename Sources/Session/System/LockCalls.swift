@@ -54,7 +54,8 @@ package final class LockCalls: Sendable {
 }
 
 extension SQLSession {
-    /// It reads no relation. One that does may compute a call for rows that it does not return.
+    /// Runs a query that may call the functions of advisory locks. The query must read no relation, because a query
+    /// that does may compute a call for rows that it does not return.
     func queryThatMayLock(_ plan: QueryPlan) async throws(SessionError) -> StatementResult {
         let calls: LockCalls = LockCalls(hadLocks: !advisoryLocks.isEmpty)
         lockCalls = calls

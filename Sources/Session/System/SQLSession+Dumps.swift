@@ -41,7 +41,8 @@ extension Relation {
 }
 
 extension Catalog {
-    /// Without versions that do not serve, and without what PostgreSQL has no statement for.
+    /// The catalog as a dump sees it: without inactive versions, and without the objects that PostgreSQL has no
+    /// statement for.
     var dumped: Catalog {
         var catalog: Catalog = self
         catalog.remove(Set(ordered.filter { $0.inactive != nil || $0.isBeyondDumps }.map(\.id)))

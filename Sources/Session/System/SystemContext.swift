@@ -15,17 +15,18 @@ package protocol SystemSchemas: Sendable {
         -> QueryPlan
 }
 
-/// What one run of a query knows about its session and its node.
+/// The state of the session and the node that system tables and functions read during one run of a query.
 package struct SystemContext: Sendable {
     package let runtime: NodeRuntime
     package let queries: QueryScheduler
-    /// nil if no rule holds for the client.
+    /// The client's rights, or nil if nothing restricts the client.
     package let rights: Rights?
-    /// With the changes of the session's transaction. Its `shown` relations are those that the client may see.
+    /// The catalog, including the changes of the session's transaction. Its `shown` relations are those that the client
+    /// may see.
     package let catalog: Catalog
     package let settings: SessionSettings
     package let sessions: OpenSessions
-    /// nil over HTTP.
+    /// The session's own connection, or nil over HTTP.
     package let own: OpenSession?
     package let prepared: [String: PreparedStatement]
     package let changes: SettingChanges

@@ -5,7 +5,7 @@ internal import SQL
 /// The definitions of a session's temporary tables and views.
 struct TemporaryRelations: Sendable {
     @Indirect private var own: Catalog { didSet { isEmpty = own.state.relations.isEmpty } }
-    /// Each prepared query asks this.
+    /// Whether there are no temporary relations. It is stored because each prepared query asks.
     private(set) var isEmpty: Bool = true
     /// What its views read, as it was when they were created.
     private var inputs: [RelationID: Relation] = [:]

@@ -6,7 +6,7 @@ internal import Reading
 internal import SQL
 internal import Synchronization
 
-/// Holds records that no statement has written, such as pushes, to the constraints of a table.
+/// Checks a table's constraints on records that no SQL statement has written, such as pushed ones.
 ///
 /// A record that breaks a `CHECK` is appended as a ``RefusedRecord``, which becomes a dead letter. So the log alone decides
 /// which rows a table has, and a replay gives the same rows whatever constraints the table has by then.

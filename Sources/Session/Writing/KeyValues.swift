@@ -1,14 +1,15 @@
 package import Dataflow
 internal import SQL
 
-/// The values that one write has met in a key.
+/// A hash table of the values of one key that a writing statement has met. It records for each value whether a row has
+/// it, and collects the values that must be checked at the statement's end.
 final class KeyValues {
     enum KeyStatus { case absent, present, written }
 
     let key: TableKey
     private let parts: [CompiledExpression]
     private let table: KeyTable
-    /// By the value's slot.
+    /// The status of each value, indexed by the value's slot in the hash table.
     var marks: [KeyStatus] = []
     /// The values that are checked at the statement's end, each once.
     private(set) var noted: [Delta] = []

@@ -4,7 +4,8 @@ internal import Glibc
 package import Log
 internal import Reading
 
-/// Turns rows into the same records that a push would make.
+/// Encodes the rows that a statement writes as records of the log. They are the same records that a push of those rows
+/// would make.
 package enum RecordEncoder {
     /// - Parameter written: the columns that the records have. With `deletes`, these are the key's.
     package static func records(_ rows: Delta, of table: TableSchema, written all: [Int], deletes: Bool) -> RecordSet {
@@ -49,7 +50,7 @@ package enum RecordEncoder {
         return RecordSet(bytes: bytes, lengths: lengths)
     }
 
-    /// For each row of one column, the name and the value as JSON.
+    /// The JSON name and value of one column, for each row.
     private struct Fields {
         private(set) var bytes: [UInt8] = []
         /// Begins with 0.

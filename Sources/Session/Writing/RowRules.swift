@@ -128,7 +128,7 @@ extension WriteTarget {
         return error
     }
 
-    /// As in PostgreSQL, long values are cut.
+    /// Prints a row for an error message. As in PostgreSQL, long values are cut.
     package static func text(_ columns: [Column], _ row: Int) -> String {
         columns.map { column in
             let text: String = column.isNull(row) ? "null" : TextFormat.string(column.datum(at: row))

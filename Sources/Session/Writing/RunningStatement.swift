@@ -2,20 +2,20 @@ internal import Coordination
 internal import Dataflow
 internal import SQL
 
-/// What the writes of one statement share.
+/// The state that all writes of one statement share.
 package final class RunningStatement {
     typealias Removal = (key: ForeignKey, action: String?, values: [Delta])
 
     let open: Transaction
-    /// Its place among the transaction's statements that write, from 1.
+    /// The statement's position among the writing statements of the transaction, counted from 1.
     let number: Int32
-    /// For a statement of several steps: the transaction's own rows when it began.
+    /// The transaction's uncommitted rows when the statement began. It is set only for a statement of several steps.
     var before: [RelationID: UncommittedRows]?
     /// The epoch that its steps read, if several read one relation.
     var pin: PinnedEpoch?
     /// The rows that its steps have returned, with their places.
     var given: [RelationID: [Delta]] = [:]
-    /// Whether it is an error to meet a row that it has changed.
+    /// Whether the statement is a MERGE, for which it is an error to meet a row that it has already changed.
     var isMerge: Bool = false
     /// The offsets of the rows that it has changed in tables without a key, by partition.
     var amended: [RelationID: [Int: Set<Int64>]] = [:]

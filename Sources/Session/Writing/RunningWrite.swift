@@ -4,7 +4,8 @@ internal import Log
 internal import Reading
 internal import SQL
 
-/// A statement that is writing rows. It turns them into records, large amounts on other threads.
+/// The state of a statement while it writes rows to one table. It encodes the rows as records, and uses other threads
+/// for large amounts.
 final class RunningWrite {
     /// Rows with all columns of the table, of which the records get some.
     fileprivate struct Batch: Sendable {
@@ -30,18 +31,18 @@ final class RunningWrite {
     /// Records that the table has judged.
     struct Encoded: Sendable {
         var records: RecordSet = RecordSet()
-        /// If it is there, it takes the place of ``records``.
+        /// If this is set, it is used instead of ``records``.
         var packed: PackedRecords?
         var problem: AppendValidation.Problem?
         var earliestTime: Int64?
     }
 
-    /// What it needs if it stands for many runs of a ``RepeatedWrite``.
+    /// The extra state of a write that stands for many runs of a ``RepeatedWrite``.
     struct Repeats {
         /// A row for each run.
         let arguments: Delta
         let conflictUpdate: RepeatedWrite.Steps?
-        /// With ON CONFLICT: the runs that have written a row.
+        /// The runs that have written a row, if the statement has ON CONFLICT.
         var written: [Int] = []
         /// Whether an update has changed the value of a unique key. Single runs might then have met a duplicate.
         var hasChangedKeys: Bool = false
@@ -52,9 +53,9 @@ final class RunningWrite {
     let target: WriteTarget
     let statement: RunningStatement
     let open: Transaction
-    /// Its place among the transaction's writes, from 1.
+    /// The write's position among the transaction's writes, counted from 1.
     let number: Int32
-    /// nil if it need not know which keys are there.
+    /// The table's keys, or nil if the write need not know which keys exist.
     var keys: TransactionTable?
     /// The unique and foreign keys whose values it may change, and the keys in which ON CONFLICT looks.
     let checked: [KeyValues]
@@ -66,7 +67,7 @@ final class RunningWrite {
     /// How many rows of its source it has seen, and how many it has written.
     var seenCount: Int = 0
     var count: Int = 0
-    /// For ON CONFLICT: by the slots of their keys, the offsets of the committed rows that it has found.
+    /// The offsets of the committed rows that ON CONFLICT has found, by the slots of their keys.
     var presentOffsets: [Int32: Int64] = [:]
     /// What RETURNING is given.
     var returned: [Delta] = []

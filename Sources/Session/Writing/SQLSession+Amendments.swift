@@ -199,7 +199,7 @@ extension SessionSettings {
 }
 
 extension String {
-    /// In lower case, with JSON's escapes resolved.
+    /// The text in lower case, with JSON's escapes resolved.
     package var plainLowercase: String {
         var units: [UInt16] = []
         var rest: ArraySlice<UInt16> = Array(utf16)[...]

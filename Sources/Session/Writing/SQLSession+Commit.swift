@@ -233,7 +233,8 @@ extension SQLSession {
         get throws(SessionError) { try backend.sessions.features.first((any AmendingFeature).self) }
     }
 
-    /// The same work for the newest catalog. Its rows are kept if their tables come out the same.
+    /// Binds the transaction's statements again, for the newest catalog. The written rows are kept if their tables come
+    /// out the same.
     private func boundAgain(_ former: TransactionWork) async throws(SessionError) -> TransactionWork {
         let own: SessionSettings = settings
         defer { settings = own }
@@ -284,7 +285,8 @@ extension SQLSession {
         do throws(CoordinationError) { return try await appending.value.get() } catch { throw SessionError(error) }
     }
 
-    /// From now on, the cluster numbers the rows of the tables that were created or restarted. Returns a warning.
+    /// Lets the cluster number the rows of the tables that the transaction has created or restarted. Returns a warning
+    /// if that fails.
     private func handOverNumbers(of work: TransactionWork) async -> String? {
         guard !work.numbers.isEmpty else { return nil }
         let catalog: Catalog = await backend.catalog().0

@@ -6,7 +6,8 @@ package import SQL
 
 /// Values for which a unique or a foreign key must hold, at the end of their statement or of its transaction.
 struct KeyCheck {
-    /// Of the table that has the constraint. That table may get a new version before the check.
+    /// The topic of the table that has the constraint. It identifies the table, which may get a new version before the
+    /// check.
     let topic: String
     let name: String
     let deferral: String?
@@ -127,7 +128,8 @@ extension SQLSession {
         return nil
     }
 
-    /// Only pushed tables are written by statements.
+    /// Takes the lock of a table whose rows a constraint reads. Only pushed tables need it, because statements write no
+    /// others.
     func takeLock(toCheck table: Relation, in open: Transaction) async throws(SessionError) {
         if let schema: TableSchema = table.schema, isPushed(schema) { try await takeLock(on: schema, in: open) }
     }
@@ -284,7 +286,7 @@ extension Rows {
 }
 
 extension [Delta] {
-    /// With a last column that numbers the rows.
+    /// The rows with an added last column that numbers them.
     var withPlaces: [Delta] {
         var next: Int64 = 0
         return map { rows in

@@ -84,8 +84,8 @@ extension SQLSession {
             hint: "COMMIT first.")
     }
 
-    /// From now on, no other statement changes the table, and this session reads all that was committed to it.
-    /// `readsRows` is false if a pinned epoch does not matter.
+    /// Takes the table's lock. From now on, no other statement changes the table, and this session reads all that was
+    /// committed to it. Pass false for `readsRows` if a pinned epoch does not matter.
     func takeLock(
         on table: TableSchema, in open: Transaction, waits: Bool = true, readsRows: Bool = true
     ) async throws(SessionError) {

@@ -38,7 +38,7 @@ extension SQLSession {
 }
 
 extension TableSchema {
-    /// For two versions of a table: whether their keys have the same columns, whatever these are called now.
+    /// Whether two versions of a table have the same columns in their keys, even if the columns were renamed.
     func hasSameKey(as other: TableSchema) -> Bool {
         func firstNames(_ table: TableSchema) -> Set<String> {
             Set(table.primaryKey.map { table.columns[$0].name }.map { table.lineage?.firstNames?[$0] ?? $0 })

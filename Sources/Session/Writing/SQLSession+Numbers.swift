@@ -4,7 +4,7 @@ internal import SQL
 
 /// The numbers that a session has drawn last.
 struct DrawnNumbers {
-    /// By table, and by the column's place.
+    /// The number that the session has drawn last, by table and by the column's index.
     fileprivate var current: [RelationID: [Int: Int64]] = [:]
     fileprivate var last: (table: RelationID, column: Int)?
 }

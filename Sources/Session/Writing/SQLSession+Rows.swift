@@ -71,7 +71,8 @@ extension SQLSession {
         try await change(source, try RowRules(update, write.target, clock: write.open.clock), write)
     }
 
-    /// They are even. An odd one tells `xmax` that ON CONFLICT has updated the row.
+    /// Numbers the next `count` rows of the write. The numbers are even: an odd one tells `xmax` that ON CONFLICT has
+    /// updated the row.
     static func places(_ count: Int, _ write: RunningWrite) -> Column {
         defer { write.seenCount += count }
         return Column.bigints((write.seenCount..<write.seenCount + count).map { Int64(2 * $0) })
@@ -154,7 +155,8 @@ extension SQLSession {
         return (places, rows)
     }
 
-    /// For each of the rows, the one that has its key now, with so many of the table's ``TableSchema/sourceColumns``.
+    /// Returns, for each of `rows`, the row that has its key now, with the first `width` of the table's
+    /// ``TableSchema/sourceColumns``.
     private func presentRows(of rows: Delta, _ keys: TransactionTable, _ write: RunningWrite, width: Int)
         async throws(SessionError) -> Delta
     {

@@ -4,8 +4,8 @@ internal import Dataflow
 internal import Log
 package import Reading
 
-/// What a transaction knows of one table. It all follows from the transaction's records and the committed rows, and is
-/// made only when a statement asks for it.
+/// A transaction's view of one table: its uncommitted rows, and which keys exist. All of this is derived from the
+/// transaction's records and the committed rows, and only when a statement asks for it.
 final class TransactionTable {
     /// What is known of a key. A positive value is the number of the statement that has written its row.
     enum KeyStatus {
@@ -22,7 +22,7 @@ final class TransactionTable {
     private var decodedCount: Int = 0
     var indexedCount: Int = 0
     private var keys: KeyTable?
-    /// By the key's slot.
+    /// The ``KeyStatus`` of each key, indexed by the key's slot.
     var marks: [Int32] = []
     /// Whether no committed row counts, so that an unknown key is absent. nil if nobody has looked.
     var isEmptied: Bool?

@@ -3,7 +3,7 @@ internal import Dataflow
 internal import Log
 
 extension TableSchema {
-    /// The same table. If it has no key, the partition and the offset are one.
+    /// The table with a key. For a table without one, the partition and the offset serve as the key.
     fileprivate var keyed: TableSchema {
         var table: TableSchema = self
         if primaryKey.isEmpty { table.primaryKey = [columns.count, columns.count + 1] }

@@ -1,10 +1,11 @@
 package import Dataflow
 internal import Reading
 
-/// Carries the fields that no column reads, or has ever read, from a JSON record into the one that replaces it.
+/// Copies the fields that no column reads, or has ever read, from a JSON record into the record that replaces it, so
+/// that an update does not lose them.
 package struct UnreadFields {
     private let isJSON: Bool
-    /// In lower case.
+    /// The names of the fields that columns read, in lower case.
     private let readNames: Set<String>
     /// The names of the last record's fields, and whether a column reads each. Most records have the same ones.
     private var last: [(name: [UInt8], isRead: Bool)] = []
