@@ -3,7 +3,8 @@ internal import Dataflow
 package import SQL
 internal import Session
 
-/// The statements that look after relations, connectors and topics.
+/// Registers the statements that administer relations, connectors and topics, such as `ALTER SINK … PAUSE` and
+/// `VERIFY`.
 package struct AdministrationFeature: Feature {
     package let statements: [any CustomStatement.Type] = [
         ShowStatistics.self, ResumeView.self, Rename.self, ColumnAlteration.self, SetDeadLetters.self, OrderSink.self,

@@ -3,12 +3,13 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
+/// The statement `ALTER SEQUENCE`, which restarts a sequence or says which column owns it.
 struct AlterSequence: CustomStatement {
     static let form: String = "ALTER SEQUENCE [IF EXISTS] name {RESTART [WITH n] | OWNED BY column}"
 
     private let ifExists: Bool
     private let name: NameSyntax
-    /// nil for RESTART.
+    /// Whether OWNED BY names a column, or nil if the statement is a RESTART.
     private var isOwned: Bool?
     private var start: Int64?
 

@@ -2,7 +2,8 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-/// Applications begin with it. The type `vector` is always there.
+/// The statement `CREATE EXTENSION vector`. The type `vector` is always available, so the statement installs nothing.
+/// It is accepted because applications run it first.
 struct CreateExtension: CustomStatement {
     static let form: String = "CREATE EXTENSION [IF NOT EXISTS] vector"
 

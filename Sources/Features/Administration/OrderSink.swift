@@ -4,7 +4,8 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-/// Pauses a sink, lets a paused or suspended one go on, or skips the row that its target refuses.
+/// The statement `ALTER SINK name PAUSE | RESUME | SKIP`. It pauses a sink, resumes a paused or suspended one, or skips
+/// the row that the sink's target refuses.
 struct OrderSink: CustomStatement {
     static let form: String = "ALTER SINK name PAUSE | RESUME | SKIP"
     private let name: NameSyntax

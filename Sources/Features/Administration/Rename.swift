@@ -2,7 +2,8 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-/// Gives a relation another name. Its rows, its readers, and a table's topic and a sink's files stay as they are.
+/// The statement `ALTER … RENAME TO`. Only the relation's name changes: its rows, its readers, a table's topic and a
+/// sink's files stay as they are.
 struct Rename: CustomStatement {
     static let form: String = "ALTER {TABLE | VIEW | MATERIALIZED VIEW | SINK} name RENAME TO new_name"
     private let kind: AlteredKind

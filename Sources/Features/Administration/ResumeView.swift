@@ -3,7 +3,7 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-/// Lets a suspended view go on.
+/// The statement `ALTER MATERIALIZED VIEW name RESUME`, which lets a suspended view continue.
 struct ResumeView: CustomStatement {
     static let form = "ALTER MATERIALIZED VIEW name RESUME"
     private let ifExists: Bool

@@ -2,7 +2,8 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-/// Says how long a table's dead letters stay.
+/// The statement `ALTER TABLE name SET (dead_letters = …)`, which says whether a table's dead letters expire with its
+/// retention or stay for ever.
 struct SetDeadLetters: CustomStatement {
     static let form: String = "ALTER TABLE name SET (dead_letters = 'retention' | 'forever')"
     private let name: NameSyntax

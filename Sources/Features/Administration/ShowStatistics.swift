@@ -3,7 +3,7 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-/// What the planner knows of a relation's columns.
+/// The statement `SHOW STATISTICS FOR relation`, which lists what the planner knows about the relation's columns.
 struct ShowStatistics: CustomStatement {
     static let form: String = "SHOW STATISTICS FOR relation"
 

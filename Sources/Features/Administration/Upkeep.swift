@@ -3,7 +3,8 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-/// What follows VACUUM and ANALYZE. State is tidied as it changes, so both only have statistics taken anew.
+/// The options and tables that follow `VACUUM` and `ANALYZE`. State is tidied as it changes, so there is nothing to
+/// vacuum, and both statements only refresh the planner's statistics.
 private struct Upkeep {
     private var targets: [(name: NameSyntax, columns: [String])] = []
 

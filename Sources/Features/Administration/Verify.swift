@@ -5,8 +5,9 @@ internal import Log
 internal import SQL
 internal import Session
 
-/// Computes views anew and compares their rows. Compares sources and sinks with their other sides.
-/// Its answer has a row for each view, or for each key that differs.
+/// The statement `VERIFY`. It computes views again and compares the result with their rows, and it compares sources and
+/// sinks with the external systems that they read and write. Its answer has a row for each view, or for each key that
+/// differs.
 struct Verify: RowStatement {
     static let form: String = "VERIFY [name, …] [WITH REPAIR]"
     static var resultColumns: [ColumnSchema]? { columns }

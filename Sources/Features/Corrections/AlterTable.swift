@@ -3,7 +3,8 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-/// The forms of ALTER TABLE that PostgreSQL's grammar reads. It must be tried after our own.
+/// The forms of `ALTER TABLE` that PostgreSQL's grammar reads. The parser must try this statement after Dataprism's own
+/// forms of `ALTER TABLE`.
 struct AlterTable: RowCheckingStatement {
     static let form: String = "ALTER TABLE [IF EXISTS] name {ADD constraint | DROP CONSTRAINT name}, …"
     private let alteration: TableAlteration

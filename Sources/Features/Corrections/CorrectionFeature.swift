@@ -3,7 +3,8 @@ package import Dataflow
 package import SQL
 package import Session
 
-/// Amends, replays and erases what the log has.
+/// Registers the statements and jobs that correct data after it has reached the log: amending records, replaying views,
+/// and erasing records for good.
 package struct CorrectionFeature: AmendingFeature {
     package let statements: [any CustomStatement.Type] = [
         Replay.self, Backfill.self, RetryLetters.self, CorrectLetters.self, DismissLetters.self, UndoAmendment.self,

@@ -3,7 +3,8 @@ package import Dataflow
 package import SQL
 package import Session
 
-/// Alerts, and the answers to "why is it slow?" and "what stops if this stops?".
+/// Registers the jobs that evaluate alerts, and the statements that answer "why is it slow?" and "what stops if this
+/// stops?".
 package struct QualityFeature: Feature {
     package let statements: [any CustomStatement.Type] = [ExplainWhy.self, ExplainStop.self]
 

@@ -3,7 +3,8 @@ internal import Dataflow
 package import SQL
 package import Session
 
-/// Calls the functions whose answers are records of the log.
+/// Registers the statements and jobs of recorded functions. The answers of such a function are stored as records of the
+/// log, so computing a view again gives the same rows without new calls.
 package struct CallFeature: Feature {
     package let statements: [any CustomStatement.Type] = [WaitForAnswers.self]
 

@@ -5,22 +5,23 @@ internal import Log
 internal import SQL
 internal import Session
 
-/// On the driver: finds the rows that wait for one version of a recorded function, makes the calls, and appends the answers.
+/// The job that makes the calls of one version of a recorded function. It runs on the driver, finds the rows that wait
+/// for an answer, calls the function, and appends the answers to the log.
 ///
-/// It stores nothing else. So after a crash, only the calls that were under way are made again.
+/// The answers are all that it stores. So after a crash, only the calls that were under way are made again.
 package actor RecordedCallJob {
     /// A question that is not known to be answered.
     private struct Open {
         /// The version of the table whose options count.
         var table: RelationID
-        /// When it was seen first, and last. Microseconds since 1970.
+        /// When the question was first and last seen, in microseconds since 1970.
         var since: Int64
         var seen: Int64
         var failures: Int = 0
         var outages: Int = 0
         /// Half of its last batch, if that has failed as a whole.
         var batchMax: Int = .max
-        /// Whether it has an answer that is too old.
+        /// Whether the question already has an answer, which is too old.
         var isRenewal: Bool = false
 
         var due: ContinuousClock.Instant = .now
@@ -35,7 +36,8 @@ package actor RecordedCallJob {
     /// The next one is last.
     private var queue: [Question] = []
     private var underWay: Set<Question> = []
-    /// Those that were answered since the last look began. It may not have seen that.
+    /// The questions that were answered since the last search for waiting rows began. That search may still report them
+    /// as waiting.
     private var answered: Set<Question> = []
     /// What the messages of the last look ask.
     private var parsed: [[UInt8]: Question] = [:]
@@ -45,7 +47,7 @@ package actor RecordedCallJob {
     private var unstored: [(Question, Recording.Outcome)] = []
     private var nextAppend: Task<Void, Never>?
     private var workers: Int = 0
-    /// It shrinks when batches fail, and grows when they succeed.
+    /// The most questions in one batch. The limit shrinks when batches fail, and grows when they succeed.
     private var batchMax: Int = .max
     /// Calls since the last good answer.
     private var streak: Int = 0
@@ -70,7 +72,7 @@ package actor RecordedCallJob {
         status = Measures.Calls(of: recording.table.id)
     }
 
-    /// Until the task is cancelled.
+    /// Makes calls until the task is cancelled.
     func run() async {
         let watch: EventWatch = services.watch(of: .epochs)
         await withDiscardingTaskGroup { group in
@@ -394,7 +396,8 @@ package actor RecordedCallJob {
         return await task.value
     }
 
-    /// After an outage, all calls pause. But a question that meets one again and again may be its cause, so it waits alone.
+    /// Delays questions after an outage of the service. Normally all calls pause. But a question that meets an outage
+    /// again and again may be its cause, so that question waits alone.
     private func postpone(_ batch: [Question], for asked: Duration?) {
         var pauses: Bool = asked != nil
         for question in batch {

@@ -6,7 +6,7 @@ internal import Reading
 internal import SQL
 internal import Session
 
-/// One version of a recorded function: how it is asked, and where its answers go.
+/// One version of a recorded function: its options, the client that calls it, and the table that stores its answers.
 struct Recording: Sendable {
     typealias Outcome = Result<Datum, CallFailure>
 
@@ -39,7 +39,7 @@ struct Recording: Sendable {
     var dailyCalls: Int? { options.text("daily_calls").flatMap { Int($0) } }
     /// Between two calls.
     var spacing: Duration { options.text("rate_limit").flatMap { Double($0) }.map { .seconds(1 / $0) } ?? .zero }
-    /// In microseconds.
+    /// How long an answer stays valid, in microseconds.
     var maxAge: Int64? { options.text("max_age").flatMap(OptionType.microseconds) }
 
     func call(_ questions: [Question]) async throws(CallFailure) -> [Outcome] {
@@ -113,7 +113,8 @@ struct Recording: Sendable {
         return try await sessions.open().rows(of: "SELECT \(list) FROM \(name) WHERE \(rest)").first
     }
 
-    /// One that has got an answer. Without such, a model gets a text that none refuses.
+    /// Returns a question that has been answered before, to test the service with. If there is none, a model gets a
+    /// text that no model refuses.
     func goodQuestion(_ sessions: Sessions) async throws(SessionError) -> Question? {
         let list: String = table.parameters.map { SQLText.typed($0.name) }.joined(separator: ", ")
         return try await select(

@@ -4,7 +4,8 @@ internal import Log
 internal import SQL
 internal import Session
 
-/// Waits until the rows that wait now have their answers. Later queries of the session see these.
+/// The statement `WAIT FOR ANSWERS OF view`. It returns once the rows that wait for a recorded function now have their
+/// answers. Later queries of the session see those answers.
 struct WaitForAnswers: CustomStatement {
     static let form: String = "WAIT FOR ANSWERS OF view"
     private let name: NameSyntax

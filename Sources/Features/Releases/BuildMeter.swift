@@ -4,7 +4,8 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-/// Estimates builds by running the new versions over some records. Where these are gone, it goes by the running versions.
+/// Estimates the time and memory that building new versions will take, by running them over a sample of the records.
+/// Where those records have been deleted, it estimates from the running versions instead.
 struct BuildMeter {
     private let plan: ReleasePlan
     private let catalog: Catalog
@@ -44,7 +45,7 @@ struct BuildMeter {
         }
     }
 
-    /// These nodes and all that feed them.
+    /// Returns the operators in `ends`, and all operators that feed them.
     private static func graph(to ends: [OperatorID], _ catalog: Catalog) -> [GraphNode] {
         var needed: Set<OperatorID> = Set(ends)
         for node in catalog.nodes.reversed() where needed.contains(node.id) { needed.formUnion(node.inputs) }

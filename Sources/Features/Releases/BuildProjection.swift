@@ -3,17 +3,17 @@ internal import Dataflow
 internal import Glibc
 internal import Session
 
-/// What operators will take for all records, projected from a trial with some of them.
+/// Projects what operators will cost for all records from what they have cost in a trial with some of the records.
 struct BuildProjection {
-    /// Of one operator, or of several. The time is that of one thread.
+    /// The cost of one operator or of several. The time is that of a single thread.
     struct Cost {
         var seconds: Double = 0
         var bytes: Double = 0
-        /// What it took in the trial.
+        /// The bytes that were used in the trial.
         var bytesTried: Double = 0
     }
 
-    /// It lacks the nodes that the trial says nothing about.
+    /// The cost of each operator. Operators that the trial says nothing about are missing.
     private var costs: [OperatorID: Cost] = [:]
 
     init() {}
@@ -62,7 +62,7 @@ struct BuildProjection {
         return share >= 0.999 ? scale : (1 - pow(share, 2 * scale)) / (1 - share * share)
     }
 
-    /// nil unless the trial tells about all of them.
+    /// Returns the sum of the operators' costs, or nil if the trial says nothing about one of them.
     func cost(of nodes: some Sequence<OperatorID>) -> Cost? {
         var sum: Cost = Cost()
         for id in nodes {

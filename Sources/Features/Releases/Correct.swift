@@ -4,7 +4,8 @@ internal import Log
 internal import SQL
 internal import Session
 
-/// The owner's decision about a view or a sink that ``UpgradeCorrections`` cannot compute again by itself.
+/// The statement `CORRECT`, with which an owner decides about a view or a sink that ``UpgradeCorrections`` cannot
+/// compute again by itself. The owner either keeps the present rows, or accepts that computing them again loses some.
 struct Correct: CustomStatement {
     static let form: String = "CORRECT name [ACCEPT LOSS | KEEP ROWS]"
 

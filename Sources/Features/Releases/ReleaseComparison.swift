@@ -4,7 +4,8 @@ internal import Log
 internal import SQL
 internal import Session
 
-/// Compares the two versions of a release with queries of the client's own. One transaction pins their epoch.
+/// Compares the rows of the old and the new versions of a release, for `DIFF RELEASE` and the rules of its gate. The
+/// queries run with the client's rights, and in one transaction, so that all of them read the same epoch.
 struct ReleaseComparison {
     private let release: Release
     private let catalog: Catalog

@@ -7,7 +7,7 @@ internal import Session
 package struct ReleaseDiff: Sendable, Codable {
     package struct Relation: Sendable, Codable {
         package var name: String
-        /// Those that both versions have. Only they are compared.
+        /// The columns that both versions have. Only these are compared.
         package var columns: [String] = []
         package var columnsAdded: [String] = []
         package var columnsDropped: [String] = []
@@ -53,7 +53,7 @@ package struct ReleaseDiff: Sendable, Codable {
     }
 
     package var release: Int
-    /// nil if nothing was read.
+    /// The epoch of the comparison, or nil if nothing was read.
     package var epoch: Epoch?
     package var relations: [Relation] = []
     package var rules: [Verdict] = []
@@ -77,7 +77,7 @@ struct DifferenceTally {
 
     /// The values of one column.
     private struct Spread {
-        /// nil once there are too many.
+        /// How often each value occurs, or nil once there are too many values.
         var counts: [Datum: Int64]? = [:]
         var least: (place: Double, value: Datum)?
         var most: (place: Double, value: Datum)?
@@ -86,7 +86,7 @@ struct DifferenceTally {
 
     private static let valuesMax: Int = 1_000
 
-    /// It looks for slices only if it keeps samples.
+    /// The tally looks for slices in which the differences lie only if it keeps samples.
     init(_ found: ReleaseDiff.Relation, _ columns: [ColumnSchema], key: [Int], samples: Int) {
         (self.found, self.columns, self.key, samplesMax) = (found, columns, key, samples)
         spreads = samples > 0 ? columns.map { _ in Spread() } : []
@@ -178,7 +178,7 @@ extension Datum {
         }
     }
 
-    /// As in SQL, 1.0 is 1.00.
+    /// Compares two values as SQL does, so that 1.0 equals 1.00.
     fileprivate func same(as other: Datum) -> Bool {
         func text(_ value: Datum) -> String {
             var text: Substring = TextFormat.string(value)[...]

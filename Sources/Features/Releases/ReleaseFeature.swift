@@ -3,7 +3,8 @@ package import Dataflow
 package import SQL
 package import Session
 
-/// New versions of relations: planning, comparing, switching and rolling back.
+/// Registers the statements and jobs of releases. A release builds new versions of relations beside the running ones,
+/// compares the two, switches to the new ones, and can roll back. ``Releaser`` carries out the steps.
 package struct ReleaseFeature: DraftFeature {
     package let statements: [any CustomStatement.Type] = [
         PlanRelease.self, StageRelease.self, ApplyRelease.self, DiffRelease.self, SwitchRelease.self,

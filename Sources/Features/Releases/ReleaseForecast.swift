@@ -4,7 +4,8 @@ internal import Log
 package import SQL
 package import Session
 
-/// What a release would do, and what that would take.
+/// The answer to planning a release: what the release would change, and how much time and memory the new versions would
+/// take.
 package struct ReleaseForecast: Sendable, Codable {
     package struct Line: Sendable, Codable {
         package var name: String
@@ -22,10 +23,10 @@ package struct ReleaseForecast: Sendable, Codable {
         package var bytesKept: Int = 0
         /// The records of the log that its build reads.
         package var records: Int64 = 0
-        /// nil if nothing was measured that tells.
+        /// The estimated seconds of the build, or nil if no measurement allows an estimate.
         package var seconds: Double?
         package var bytes: Int?
-        /// It would lack what came of the records up to this time, which the old version has.
+        /// The new version would lack the results of the records up to this time, which the old version has.
         package var missingBefore: String?
         package var trial: Trial?
     }
@@ -34,7 +35,7 @@ package struct ReleaseForecast: Sendable, Codable {
     package struct Trial: Sendable, Codable {
         package var read: Int64
         package var refused: Int64
-        /// By the old version. nil if there is none.
+        /// How many records the old version has refused, or nil if there is no old version.
         package var refusedBefore: Int64?
         package var reasons: [String]
     }

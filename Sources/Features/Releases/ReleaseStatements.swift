@@ -8,16 +8,16 @@ internal import Synchronization
 package struct ReleaseOptions: Sendable {
     /// The name of the pipeline file.
     package var file: String?
-    /// As in ``PipelineName/folder``.
+    /// See ``PipelineName/folder``.
     package var folder: String?
-    /// As in ``Release/Terms``.
+    /// The ids of the effects that the user accepts. See ``Release/Terms``.
     package var accepted: [String] = []
-    /// As in ``ReleaseDraft/acceptedOnce``.
+    /// The ids of the effects that a project's settings accept. See ``ReleaseDraft/acceptedOnce``.
     package var acceptedOnce: [String] = []
     /// Scripts for 0.6.0 set this. It has no effect, because every harmful effect needs consent.
     private var consent: Bool = false
     package var allGrants: Bool = false
-    /// As in ``ReleaseDraft/copySchema``.
+    /// The schema of a developer's copy. See ``ReleaseDraft/copySchema``.
     package var schema: String?
     package var keep: Int64 = Releaser.standardKeep
     /// Whether the gate's rules do not count, and a file may take relations from other projects.
@@ -30,7 +30,7 @@ package struct ReleaseOptions: Sendable {
     var origin = Release.Origin()
     var former = PreviousDefinitions()
 
-    /// Those of all steps that take a text.
+    /// The options that all steps which take a text have.
     package static let ofText: [String] = ["file", "consent", "accept", "accept_once", "all_grants", "schema"]
 
     package init() {}

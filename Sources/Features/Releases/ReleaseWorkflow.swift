@@ -4,7 +4,8 @@ internal import Log
 package import SQL
 package import Session
 
-/// A release, an amendment or a whole replay, from its staging until its other version is gone.
+/// Takes the steps of a release that need no user, from its staging until its inactive version is dropped. Amendments
+/// and whole replays go through the same steps.
 ///
 /// Each step is one change of the catalog. It is made for one version of the catalog, and the fold refuses it for any
 /// other. So after a crash a step has happened wholly or not at all, and the record says which:
@@ -39,7 +40,7 @@ package struct ReleaseWorkflow: Workflow {
 
     /// What the control log does not say.
     struct Facts: Sendable {
-        /// In microseconds since 1970.
+        /// The present time, in microseconds since 1970.
         var now: Int64
         /// Whether the new versions have their rows.
         var isBuilt: Bool
@@ -49,7 +50,7 @@ package struct ReleaseWorkflow: Workflow {
         var awaitsNewVersions: Bool = false
     }
 
-    /// nil if nothing is due.
+    /// Returns the step that is due, or nil if there is none.
     static func step(of release: Release, in catalog: Catalog, _ facts: Facts) -> Step? {
         guard release.isKept, !facts.awaitsNewVersions else { return nil }
         if let until: Int64 = release.keptUntil {

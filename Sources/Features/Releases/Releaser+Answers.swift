@@ -7,7 +7,7 @@ internal import Session
 
 /// Releases of views that call recorded functions.
 extension Releaser {
-    /// For a plan: how many calls each function would get.
+    /// Returns notes that say how many calls each recorded function would get if the plan were released.
     func callNotes(of plan: ReleasePlan) async -> [String] {
         let new: Set<RelationID> = Set(plan.versions.map(\.new.relation.id))
         let functions: [(Relation, [Relation])] = plan.after.relations(with: .recorded).compactMap { table in

@@ -199,12 +199,12 @@ extension Releaser {
 
 /// The roles that may select the same columns of a relation.
 private struct Audience {
-    /// nil for all.
+    /// The columns that these roles may read, or nil for all columns.
     let columns: Set<String>?
     /// Their names, for a message.
     let roles: String
 
-    /// By relation. Those who may read all of a relation come first.
+    /// Groups the readers of each relation into audiences. Those who may read the whole relation come first.
     static func all(_ facts: Set<RightsFact>) -> [RelationID: [Audience]] {
         // For each relation and role, its columns. nil among them stands for the whole relation.
         var granted: [RelationID: [String: Set<String?>]] = [:]

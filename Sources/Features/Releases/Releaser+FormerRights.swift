@@ -75,7 +75,7 @@ private enum StatedRight: Hashable {
         }
     }
 
-    /// The same right on the version that serves after the switch. nil if its relation or its column is dropped.
+    /// Returns this right on the version that serves after the switch, or nil if its relation or its column is dropped.
     func followed(by successors: [RelationID: RelationID], from before: Catalog, to after: Catalog) -> StatedRight? {
         switch self {
         case .grant(var grant, let role) where Right.ofRelations.contains(grant.right):

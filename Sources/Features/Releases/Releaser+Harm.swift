@@ -33,7 +33,7 @@ extension Releaser {
         return consent(to: release, isRollback: isRollback).judge(effects)
     }
 
-    /// The same effects of a release that is only planned.
+    /// Returns the effects on the present rows of tables, for a release that is only planned.
     func effects(onRowsOf plan: ReleasePlan) async throws(SessionError) -> [ReleaseEffect] {
         let withoutHistory: [String] = plan.release.losses(in: plan.after)
         var effects: [ReleaseEffect] = try await self.effects(

@@ -26,7 +26,7 @@ extension Releaser {
         return counted
     }
 
-    /// The same for the effects of a transaction's change, which may have several releases.
+    /// Adds the numbers of lost rows to the effects of a transaction's change, which may contain several releases.
     func countingLosses(_ effects: [ReleaseEffect], ofTransaction operations: [CatalogOperation], _ catalog: Catalog)
         async throws(SessionError) -> [ReleaseEffect]
     {
@@ -87,7 +87,7 @@ extension ReleaseEffect {
 }
 
 extension String {
-    /// For the id of an effect, what follows its kind.
+    /// The part of an effect's id that follows its kind, such as `orders` in `rows:orders`.
     fileprivate var subject: String { String(drop { $0 != ":" }.dropFirst()) }
 }
 
@@ -106,7 +106,7 @@ private struct LossCounter {
     private let planned: Catalog?
     private let catalog: Catalog
     private let rights: Rights?
-    /// By view or sink.
+    /// The counts so far, by the id of the view or sink.
     private var counts: [RelationID: Count] = [:]
 
     init(_ releaser: Releaser, _ release: Release, planned: Catalog?, _ catalog: Catalog, _ rights: Rights?) {
@@ -179,7 +179,7 @@ private struct LossCounter {
         }
     }
 
-    /// nil for a sink of dead letters.
+    /// Returns the relation whose rows a sink writes, or nil for a sink of dead letters.
     private func input(of sink: Relation) -> Relation? {
         guard case .sink(let own)? = catalog.state.node(sink.node)?.kind, own.deadLetters == nil else { return nil }
         return catalog.state.input(ofSink: sink)
@@ -236,7 +236,7 @@ private struct LossCounter {
         return count
     }
 
-    /// nil if the versions cannot be compared now.
+    /// Counts the lost rows by comparing the two versions. Returns nil if they cannot be compared now.
     private func compare(_ member: Release.Member, key: [String]) async throws(SessionError) -> Count? {
         let comparison = ReleaseComparison(release, catalog, SessionBackend(releaser.backend.sessions, for: .node))
         let found: ReleaseDiff.Relation?

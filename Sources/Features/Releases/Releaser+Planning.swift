@@ -5,7 +5,7 @@ internal import Log
 package import SQL
 package import Session
 
-/// From a draft to its plan. Nothing here changes the catalog.
+/// These methods turn a draft into its plan. None of them changes the catalog.
 extension Releaser {
     /// Asks the other sides for the tables of its families, and for the columns of the sources that name none.
     func completed(_ given: ReleaseDraft, _ catalog: Catalog) async throws(SessionError) -> ReleaseDraft {

@@ -42,7 +42,7 @@ extension TableChange {
 }
 
 extension ReleaseDraft {
-    /// The same draft, in which the next versions of these tables take nothing from them.
+    /// Returns a copy of the draft in which the next versions of `tables` inherit nothing from the present ones.
     func judgingAgain(_ tables: Set<RelationID>) -> ReleaseDraft {
         var draft: ReleaseDraft = self
         draft.prepare = { [prepare] old, catalog in

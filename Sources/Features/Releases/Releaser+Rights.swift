@@ -78,7 +78,8 @@ extension Releaser {
         return demands
     }
 
-    /// Only the client knows the roles of an identity provider's user. The driver takes the one that owns the release.
+    /// Whether the driver must guess the roles of the user who has staged the release. Only the client knows the roles
+    /// of an identity provider's user, so the driver assumes the role that owns the release.
     private func isGuessing(for release: Release) -> Bool {
         backend.caller.client.identity == .node && (release.staged.login ?? release.staged.user).contains(":")
     }

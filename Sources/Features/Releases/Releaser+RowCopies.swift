@@ -15,7 +15,8 @@ internal import Session
 /// The version that is inactive reads later records under its own key, and may come to differ. So a switch or a rollback compares
 /// the two versions while the writers wait. If they differ, it copies the rows, and builds the side that is inactive again.
 extension Releaser {
-    /// Those of the changes that give their tables another key, and that can begin with copies.
+    /// Returns the changes that give their table another key, and whose new version can begin with copies of the
+    /// present rows.
     func keyChanges(among changes: [TableChange]) async -> [TableChange] {
         var found: [TableChange] = []
         for change in changes where change.changesKey {
@@ -39,7 +40,8 @@ extension Releaser {
         return copies.isEmpty ? nil : draft.beginning(with: copies)
     }
 
-    /// The same for the change of a transaction, which must be holding the tables' writers back.
+    /// Lets the new versions in a transaction's change begin with copies of the present rows. The transaction must be
+    /// holding the tables' writers back.
     func startingFromRows(_ operations: [CatalogOperation], of changes: [TableChange]) async throws(SessionError)
         -> [CatalogOperation]
     {
@@ -288,7 +290,7 @@ extension Releaser {
 }
 
 extension ReleaseDraft {
-    /// The same draft, in which the successors of some tables begin with copies.
+    /// Returns a copy of the draft in which the next versions of the tables in `copies` begin with those copies.
     fileprivate func beginning(with copies: [RelationID: Amendment]) -> ReleaseDraft {
         var draft: ReleaseDraft = self
         draft.adjust = { [adjust] new, old, catalog throws(SQLError) in

@@ -139,7 +139,7 @@ extension Releaser {
             hint: "SHOW RELEASES lists them. DISCARD RELEASE ends one.")
     }
 
-    /// If the driver fails before it answers, the control log says whether the release is staged.
+    /// Stages a plan. If the driver fails before it answers, the control log says whether the release is staged.
     private func stage(_ plan: ReleasePlan, _ prelude: [CatalogOperation], isAutomatic: Bool, after version: Int64)
         async throws(SessionError)
     {
@@ -237,7 +237,8 @@ extension Release {
 }
 
 extension Deployment {
-    /// Whether it is built from the log, and joins a table as of a time although that table's first records were deleted.
+    /// Whether this version is built from the log, and joins a table as of a time although that table's first records
+    /// were deleted.
     fileprivate func looksUpDeletedVersions(in catalog: Catalog) -> Bool {
         relation.inheritance == nil
             && graph.nodes.contains {

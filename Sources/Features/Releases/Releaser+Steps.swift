@@ -18,9 +18,9 @@ package struct ReleaseLine: Sendable, Codable {
     package var switchedAt: Int64?
     package var rolledBackBy: String?
     package var rolledBackAt: Int64?
-    /// Until then, the other version runs.
+    /// The time until which the inactive version keeps running.
     package var keptUntil: Int64?
-    /// In records, while it is building.
+    /// The progress of the build in records, while the release is being built.
     package var progress: Progress?
     package var note: String?
 
@@ -49,7 +49,7 @@ package struct ReleaseOutcome: Sendable, Codable {
     /// The release's state, or `unchanged` or `finished`.
     package var result: String
     package var message: String
-    /// Only if it is blocked, as in other errors.
+    /// The error code, as other errors have it. It is set only if the release is blocked.
     package var code: String?
     package var release: ReleaseLine?
     package var notes: [String] = []
@@ -184,7 +184,7 @@ extension Releaser {
         return try await outcome(release.number, notes: notes)
     }
 
-    /// Without `asksGate`, it goes on by itself once it is staged.
+    /// Stages a draft and switches to it. If `asksGate` is false, the release goes on by itself once it is staged.
     package func apply(_ draft: ReleaseDraft, replacing: Bool, asksGate: Bool) async throws(SessionError)
         -> ReleaseOutcome
     {
@@ -232,7 +232,7 @@ extension Releaser {
         return try await effects(of: release)
     }
 
-    /// If it is forced, the gate's rules do not count.
+    /// Switches to a staged release. If ``isForced`` is set, the rules of its gate are ignored.
     package func switchOver(_ number: Int?) async throws(SessionError) -> ReleaseOutcome {
         let release: Release = try await kept(number, lack: "no release is staged") { $0.state != .switched }.0
         try await wait(for: release.number, withCopies: !isForced)

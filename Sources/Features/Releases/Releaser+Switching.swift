@@ -52,7 +52,8 @@ extension Releaser {
         return release
     }
 
-    /// That may take time, and the switch must not. Nobody gives way to a release that would be refused.
+    /// Ends the releases that compete with this one. That may take time, which the switch must not, so it is a step of
+    /// its own. The switch is checked first, so that no release is ended for one that would be refused.
     func makeWay(for release: Release, toNew: Bool, _ catalog: Catalog, _ version: Int64) async throws(SessionError) {
         let step: ReleaseStep = try await checked(release, toNew: toNew, note: nil, catalog)
         if release.isRunning { try await checkRows(of: release) }

@@ -38,7 +38,7 @@ extension Releaser {
         }
     }
 
-    /// The same for the change of a transaction. See ``DraftFeature/commit(_:access:after:in:_:checkConsent:)``.
+    /// Commits the change of a transaction. See ``DraftFeature/commit(_:access:after:in:_:checkConsent:)``.
     func commit(
         _ operations: [CatalogOperation], access: [AccessOperation], after version: Int64, in session: SQLSession,
         checkConsent: () async throws(SessionError) -> Void

@@ -5,15 +5,23 @@ internal import Log
 internal import SQL
 package import Session
 
-/// Works on releases with the rights of one client, and keeps no state. This file has how each step changes the catalog.
-/// ``ReleaseWorkflow`` says what follows by itself.
+/// Carries out the steps of releases with the rights of one client.
+///
+/// A release changes relations without interrupting their readers. A ``ReleaseDraft`` is compiled into a
+/// ``ReleasePlan``. Staging builds the new versions beside the running ones. A switch (``ReleaseExchange``) lets the
+/// new versions serve, and keeps the old ones running for a while, so that a rollback is possible. A harmful effect
+/// blocks a step until the user accepts it (``Consent``).
+///
+/// A `Releaser` keeps no state between steps: all that is known about a release is in the catalog. Each step is
+/// computed for one version of the catalog, and is computed again if another change came first. This file has those
+/// common parts, and the extensions have the steps. ``ReleaseWorkflow`` takes the steps that follow without a user.
 package struct Releaser: Sendable {
     let backend: SessionBackend
-    /// The one in whose folder the client is. Steps without a number mean its releases.
+    /// The project in whose folder the client is. A step that names no release refers to this project's releases.
     package var project: String?
     /// What the client agrees to with this step, besides what the release has.
     var accepted: [String] = []
-    /// The same from the settings of a project. See ``Release/File/spentIDs``.
+    /// The effects that the settings of a project accept. See ``Release/File/spentIDs``.
     var acceptedOnce: [String] = []
     /// Whether the gate's rules do not count. That accepts no effect.
     var isForced: Bool = false
@@ -68,7 +76,7 @@ package struct Releaser: Sendable {
         while await backend.catalog().version == version { try await watch.wait() }
     }
 
-    /// The same for a change that drops versions.
+    /// Makes a change that drops versions, and returns once this node has the change.
     package func drop(_ operations: [CatalogOperation], after version: Int64) async throws(SessionError) {
         // A view that was built from the rows of a join needs that join until a snapshot has the view.
         let state: CatalogState = await backend.catalog().0.state

@@ -4,11 +4,12 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-/// Gives views the plans that they would get now. Each is built beside the old one, and has the same rows.
+/// The statement `REPLAN`, which gives views the plans that they would get now. Each new plan is built beside the old
+/// one, and has the same rows.
 struct Replan: CustomStatement {
     static let form: String = "REPLAN view | ALL"
 
-    /// nil for all.
+    /// The view to plan again, or nil for all views.
     private let name: NameSyntax?
 
     private static let columns: [ColumnSchema] = ["view", "plan"].map { ColumnSchema(name: $0, type: .text) }

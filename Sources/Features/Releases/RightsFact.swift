@@ -3,7 +3,8 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-/// One grant, membership or policy. Two sets of them show what a release does to rights.
+/// One grant, membership or policy. Comparing the set of these facts before and after a release shows what the release
+/// does to rights.
 enum RightsFact: Hashable {
     case role(String)
     case noSQL(String)
@@ -12,7 +13,7 @@ enum RightsFact: Hashable {
     case policy(RelationID, RowPolicy)
     case rowSecurity(RelationID)
 
-    /// Those of versions that do not serve are left out.
+    /// Returns all facts, except those about inactive versions.
     static func all(_ access: Access, _ catalog: Catalog) -> Set<RightsFact> {
         var facts: [RightsFact] = []
         for name in access.roleNames {

@@ -167,8 +167,8 @@ struct RowCopier {
         amendment.admitted = OffsetSet(offsets: kept)
     }
 
-    /// It reads with the node's rights, so that no policy hides a row. An answer is sorted by its columns, which is quickest if
-    /// these begin with the places of the records.
+    /// Reads the columns with the node's rights, so that no policy hides a row. An answer is sorted by its columns,
+    /// which is quickest if they begin with the positions of the records.
     private func read(_ columns: [String], from relation: String) async throws(SessionError)
         -> (batches: [Delta], frontier: Frontier)
     {

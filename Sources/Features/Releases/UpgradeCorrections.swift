@@ -5,7 +5,8 @@ internal import Log
 internal import SQL
 internal import Session
 
-/// On the driver, after an upgrade: computes the views and sinks again that a corrected fault affects.
+/// The job that recomputes views and sinks after an upgrade has corrected a fault that affects their rows. It runs on
+/// the driver.
 ///
 /// It works on one relation at a time, so that only one needs its memory twice. All its progress is in the relations'
 /// ``FaultReview``s, so another driver goes on where this one stops. See `docs/decisions/0121-upgrades-correct.md`.

@@ -53,7 +53,7 @@ struct AlterDefaultPrivileges: RightsStatement {
         }
     }
 
-    /// nil for ALL.
+    /// Parses the list of privileges. Returns nil for ALL.
     private static func words(_ parser: inout StatementParser) throws(Failure) -> [String]? {
         if parser.take("ALL PRIVILEGES") || parser.take("ALL") { return nil }
         var words: [String] = []

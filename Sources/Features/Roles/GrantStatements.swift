@@ -156,7 +156,7 @@ private struct Granting: Sendable {
 
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
         let tag: String = isGranted ? "GRANT" : "REVOKE"
-        /// Each with what is needed to grant it without an option.
+        /// The grants to make, each with what the client needs in order to make it without a grant option.
         var wanted: [(grant: Grant, owning: Demand)] = []
         var needs: [Demand] = []
         func give(_ grants: [Grant], on relations: [Relation]) throws(Failure) {

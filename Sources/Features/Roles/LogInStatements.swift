@@ -4,7 +4,7 @@ internal import Log
 internal import SQL
 internal import Session
 
-/// Its answer is the only place where the token's secret ever is.
+/// The statement `CREATE TOKEN`. The token's secret appears only in the statement's answer, and is never stored.
 struct CreateToken: CustomStatement {
     static let columns: [(name: String, type: DataType)] = [("id", .text), ("token", .text), ("expires", .timestamptz)]
     static let form: String = "CREATE TOKEN [name] [FOR user] [WITH (scope = 'role, …', expires = '90 days')]"
@@ -216,7 +216,7 @@ struct DropIdentityProvider: CustomStatement {
 extension SigningKey {
     private static let publicKeyBytesMax: Int = 16 << 10
 
-    /// nil if the options have neither a secret nor a public key.
+    /// Fails if the options have neither a secret nor a public key.
     fileprivate init?(options: [String: OptionSyntax]) throws(Failure) {
         let secret: String? = try options["secret"]?.placeOfSecret()
         let formerSecret: String? = try options["former_secret"]?.placeOfSecret()

@@ -132,7 +132,7 @@ private struct PolicyClauses: Sendable {
     /// The text of a condition, and the settings that follow it.
     private struct Condition: Sendable {
         let text: String
-        /// nil for the settings of the session.
+        /// The settings under which the condition is read, or nil for those of the session.
         let style: TextStyle?
 
         init(_ parser: inout StatementParser) throws(Failure) {

@@ -3,7 +3,8 @@ internal import Dataflow
 package import SQL
 package import Session
 
-/// The statements about roles, rights, policies and log-ins. `Session` checks the rights.
+/// Registers the statements about roles, rights, policies and log-ins. This module only changes rights; the module
+/// `Session` enforces them.
 package struct RoleFeature: Feature {
     package let statements: [any CustomStatement.Type] = [
         SetRowSecurity.self, CreateRole.self, AlterRoleSetting.self, AlterDatabaseSetting.self,

@@ -3,7 +3,8 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-/// A role as a statement names it. Only the session knows which role that is.
+/// A role as a statement names it. The name is resolved when the statement runs, because only the session knows which
+/// role it stands for.
 enum RoleName: Sendable {
     case named(String)
     case currentUser

@@ -19,7 +19,7 @@ struct AlterRoleSetting: RightsStatement {
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement { change.bound(tag: "ALTER ROLE") }
 }
 
-/// The same as `ALTER ROLE ALL IN DATABASE`.
+/// The statement `ALTER DATABASE … SET`, which means the same as `ALTER ROLE ALL IN DATABASE … SET`.
 struct AlterDatabaseSetting: RightsStatement {
     static let form: String = "ALTER DATABASE dataprism \(SettingChange.form)"
     private let change: SettingChange
@@ -41,7 +41,7 @@ private struct SettingChange: Sendable {
         case resetAll
     }
 
-    /// nil for all roles.
+    /// The role whose setting changes, or nil for all roles.
     private let role: RoleName?
     private let database: String?
     private let step: Step

@@ -6,7 +6,7 @@ internal import Session
 /// What CREATE ROLE and ALTER ROLE can say about a role.
 private struct RoleOptions {
     private(set) var operations: [AccessOperation] = []
-    /// It becomes a verifier when the statement is bound. "" stands for none.
+    /// The password, which becomes a verifier when the statement is bound. An empty text stands for no password.
     private var password: (text: String, location: Int)?
     private let name: String
 

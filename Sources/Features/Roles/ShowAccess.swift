@@ -4,7 +4,7 @@ internal import Log
 internal import SQL
 internal import Session
 
-/// Lists roles, rights and log-ins. Only administrators see those of others.
+/// The statement `SHOW ACCESS`, which lists roles, rights and log-ins. Only administrators see those of other users.
 struct ShowAccess: CustomStatement {
     static let form: String = "SHOW [ALL] {ACCESS | ROLES | USERS | GRANTS | TOKENS | PROVIDERS | AUDIT [LIMIT n]}"
 
@@ -113,7 +113,7 @@ extension Policy {
             .compactMap { name in access[role: name].map { (name, $0) } }
     }
 
-    /// Those that the client's roles give or get.
+    /// Returns the default grants that the client's roles give or receive.
     package func defaultGrants(shownTo rights: Rights?) -> [DefaultGrant] {
         (access.defaults?.grants ?? []).filter { grant in
             rights.map { $0.mayDoAll || $0.roles.contains(grant.owner) || $0.roles.contains(grant.grantee) } ?? true

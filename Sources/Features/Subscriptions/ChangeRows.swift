@@ -3,7 +3,8 @@ internal import Log
 internal import Session
 internal import Synchronization
 
-/// A subscription as a stream of rows. Each epoch's rows end with one that has only the token.
+/// Presents a subscription as the stream of rows that `SUBSCRIBE` returns. The rows of each epoch end with a row that
+/// has only the token.
 final class ChangeRows: EndlessRows {
     /// The columns before those of the query.
     static func columns(showsPosition: Bool) -> [ColumnSchema] {

@@ -4,7 +4,8 @@ internal import SQL
 internal import Session
 internal import Synchronization
 
-/// Answers with the rows of a view or a query, and then with their changes, without an end.
+/// The statement `SUBSCRIBE`. Its answer has the present rows of a view or a query, followed by their changes, and
+/// never ends by itself.
 struct Subscribe: SubscribingStatement {
     static let form: String =
         "SUBSCRIBE [TO] {name | (query)} [AFTER 'token'] [WITH (rows = false, reset = true, position = true, budget = '64MB')]"

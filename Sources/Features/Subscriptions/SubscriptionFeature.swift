@@ -1,7 +1,7 @@
 package import SQL
 internal import Session
 
-/// `SUBSCRIBE`, to a view or to a query.
+/// Registers the statement ``Subscribe``.
 package struct SubscriptionFeature: Feature {
     package let statements: [any CustomStatement.Type] = [Subscribe.self]
 

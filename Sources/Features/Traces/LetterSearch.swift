@@ -4,7 +4,9 @@ internal import Reading
 internal import SQL
 internal import Session
 
-/// Tells whether a refused record would have been in a slice. Each term reads only its own columns of it.
+/// Finds the dead letters that matter to a trace: it tells whether a refused record would have met the traced
+/// condition. Each term of the condition decodes only the columns that it uses, so a fault in another column does not
+/// hide the record.
 struct LetterSearch {
     private let terms: [(decoder: SourceDecoder, prefilter: TraceSlice.Prefilter)]
     private let constants: [[Substring]]
@@ -23,7 +25,7 @@ struct LetterSearch {
         }
     }
 
-    /// nil if too little of it can be read.
+    /// Returns whether the record meets the condition, or nil if too little of the record can be read.
     func matches(_ record: String, at place: RecordPosition) -> Bool? {
         let bytes: [UInt8] = Array(record.utf8) + [0]
         let lengths: [Int32] = [-1, Int32(bytes.count - 1)]

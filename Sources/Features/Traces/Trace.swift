@@ -7,7 +7,8 @@ internal import SQL
 internal import Session
 internal import Synchronization
 
-/// Shows the records that have made some rows, how the rows have changed, and what was dropped on the way.
+/// The statement `TRACE`. For the rows of a view that meet a condition, it shows the records that have made them, how
+/// the rows have changed, and what was dropped on the way.
 struct Trace: RowStatement {
     static let form: String = "TRACE view [WHERE condition] [LIMIT n]"
     static var resultColumns: [ColumnSchema]? { TraceReport.columns }
@@ -42,7 +43,7 @@ struct Trace: RowStatement {
 }
 
 extension Trace {
-    /// Each has several threads.
+    /// The most traces that may run on a node at once. The limit is low because each trace uses several threads.
     private static let tracesMax: Int = 4
     private static let traces: Atomic<Int> = Atomic(0)
 
@@ -101,7 +102,7 @@ extension Trace {
     }
 }
 
-/// It has a low priority, so that epochs go first.
+/// The thread on which a trace computes. It has a low priority, so that epochs go first.
 private actor TraceThread {
     private nonisolated let executor = WorkerExecutor(index: 0, name: "trace")
 

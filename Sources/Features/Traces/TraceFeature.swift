@@ -3,7 +3,7 @@ internal import Dataflow
 package import SQL
 internal import Session
 
-/// Finds the records that have made a row.
+/// Registers the statement ``Trace``, which finds the records that have made a row.
 package struct TraceFeature: Feature {
     package let statements: [any CustomStatement.Type] = [Trace.self]
 

@@ -4,7 +4,8 @@ internal import Log
 internal import SQL
 internal import Session
 
-/// Removes records for good. Without `CONFIRM`, it only counts them. Its condition is kept nowhere.
+/// The statement `ERASE FROM`, which removes records for good. Without `CONFIRM`, it only counts them. Its condition is
+/// never stored, because it may contain the data to be erased. ``Erasure`` carries the statement out.
 struct Erase: RowStatement {
     static let form: String = "ERASE FROM table WHERE condition [CONFIRM [ACCEPT LOSS]]"
     static var resultColumns: [ColumnSchema]? { columns }

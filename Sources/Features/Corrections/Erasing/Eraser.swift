@@ -5,7 +5,7 @@ internal import Log
 internal import SQL
 internal import Session
 
-/// Takes one step of an ``ErasureWorkflow``, on the driver.
+/// Carries out one step of an ``ErasureWorkflow``. It runs on the driver.
 struct Eraser: Sendable {
     private let head: JobRecord.Head
     private let erasure: ErasureRecord.Work
@@ -14,7 +14,7 @@ struct Eraser: Sendable {
     private let sessions: Sessions
 
     private var services: CorrectionServices { sessions.services }
-    /// nil if it was dropped since.
+    /// The table whose records are erased, or nil if it has been dropped meanwhile.
     private var table: Relation? { catalog.servingTable(of: erasure.topic) }
     /// How long it waits for sinks to write the deletions.
     private static let waitLimit: Duration = .seconds(15)

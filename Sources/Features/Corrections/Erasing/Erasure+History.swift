@@ -91,13 +91,13 @@ private struct QuotingText {
 
     var quoted: [String] { parts.dropFirst().dropLast().map(Self.value) }
 
-    /// The same SQL, with a mark in the place of each of these texts.
+    /// Returns the SQL with a marker in the place of each literal that is one of `texts`.
     func erasing(_ texts: Set<String>) -> String {
         parts.map { texts.contains(Self.value($0)) ? DefinitionChange.erasedText : String($0) }.joined(separator: "'")
             .replacing(Self.innerQuote, with: "''")
     }
 
-    /// In lower case, and without the wildcards at the ends of a pattern.
+    /// Returns a literal's text in lower case, and without the wildcards at the ends of a pattern.
     private static func value(_ part: Substring) -> String {
         var text: Substring = part.drop { $0 == "%" }
         while text.last == "%" { text.removeLast() }

@@ -5,7 +5,8 @@ internal import Log
 internal import SQL
 internal import Session
 
-/// One run of ``Erase``. It finds the records, and writes their offsets down. The driver's ``ErasureWorkflow`` does the rest.
+/// The first half of an ``Erase``, which runs in the client's session. It finds the records to erase, and stores their
+/// offsets. The driver's ``ErasureWorkflow`` then removes them.
 struct Erasure: Sendable {
     let table: Relation
     let search: RecordSearch
@@ -15,7 +16,7 @@ struct Erasure: Sendable {
     private var services: CorrectionServices { context.services }
     private var schema: TableSchema { search.table }
 
-    /// Also returns the rows of a table with a key that go.
+    /// Finds the records to erase. For a table with a key, also returns the present rows that will be deleted.
     private func find() async throws -> (RecordSearch.Found, [Delta]) {
         try await services.checkErasable(table, rebuilds: false)
         try await services.catchUp(with: schema)
@@ -76,7 +77,8 @@ struct Erasure: Sendable {
             }
     }
 
-    /// Only a table can say which rows the other records of a file are.
+    /// Returns the lines of the answer about the archives of topics that no table reads. Without a table, nothing can
+    /// say which rows the other records of an archived file are.
     private func emptiedArchives(_ verb: String, _ unread: [String: OffsetSet]) async throws -> [[Datum]] {
         guard !unread.isEmpty else { return [] }
         return try await services.archiveLines().filter { unread[$0.topic] != nil }.map {
@@ -172,7 +174,8 @@ struct Erasure: Sendable {
         return answer + copies.map { [.text("copies remain"), .null, .text($0)] }
     }
 
-    /// Until it is finished, or the driver says what holds it up. Returns that reason.
+    /// Waits until the erasure is finished, or until the driver reports what holds it up. Returns that reason, if there
+    /// is one.
     static func wait(for number: Int, _ services: CorrectionServices) async throws(SessionError) -> String? {
         let watch: EventWatch = services.watch(of: .catalog)
         while let record: ErasureRecord = await services.catalog().0.releases.job(number)?.erasure, record.work != nil {

@@ -5,8 +5,11 @@ internal import Log
 package import SQL
 internal import Session
 
-/// An erasure, once its records are found. It knows only offsets, and each step can be repeated. So after a crash it begins
-/// again, and passes what the catalog has. docs/decisions/0040-erasing.md has the reasons for the order.
+/// The second half of an ``Erase``: the steps that remove the records, once ``Erasure`` has found them.
+///
+/// The workflow knows only the records' offsets, and each step can be repeated. So after a crash it begins again, and
+/// skips the steps that the catalog shows as done. docs/decisions/0040-erasing.md has the reasons for the order of the
+/// steps.
 struct ErasureWorkflow: Workflow {
     enum Step: Equatable, Sendable {
         /// Deletes the rows of a table with a key, and finds out what the records are.
@@ -33,7 +36,7 @@ struct ErasureWorkflow: Workflow {
         var reasons: [String] = []
     }
 
-    /// nil while an amendment or another change of the table is under way.
+    /// Returns the step that is due, or nil while an amendment or another change of the table is under way.
     static func step(of record: ErasureRecord, in catalog: Catalog, _ attempt: Attempt) -> Step? {
         guard let topic: String = record.work?.topic else { return nil }
         let over: [Release] = catalog.releases(over: topic)
@@ -64,7 +67,7 @@ struct ErasureWorkflow: Workflow {
     let sessions: Sessions
     let number: Int
     var attempt = Attempt()
-    /// Each attempt makes snapshots.
+    /// The pause between attempts may grow long, because each attempt makes snapshots.
     var pauseMax: Duration { .seconds(600) }
 
     /// So long, in microseconds, the client is not told what holds it up. Readers of snapshots are mostly soon done.

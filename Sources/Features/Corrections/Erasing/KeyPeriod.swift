@@ -1,13 +1,14 @@
 internal import Dataflow
 internal import Log
 
-/// The records that a table has got under one primary key. Only that key tells which of them are versions of one row.
+/// The range of records that a table has received under one primary key. A table's key can change, and only the key of
+/// a period tells which of the period's records are versions of the same row.
 struct KeyPeriod {
     /// A version of the table that has this key.
     var table: TableSchema
     /// By partition, the offset at which the period begins. nil for the first period.
     var start: [Int: Int64]?
-    /// By partition, the offset at which it ends. nil if it goes on.
+    /// By partition, the offset at which the period ends. nil for the present period.
     var end: [Int: Int64]?
     /// The copies of the rows that the table had at the period's end. They lie in the next period.
     var copies = OffsetSet()
@@ -34,14 +35,15 @@ struct KeyPeriod {
         return first..<max(first, end.map { $0[partition] ?? 0 } ?? .max)
     }
 
-    /// The same period, up to the last of its ``copies``.
+    /// The period, extended or cut to end with the last of its ``copies``.
     var withCopies: KeyPeriod {
         var period: KeyPeriod = self
         period.end?.merge(copies.ranges.compactMapValues { $0.last?.upperBound }, uniquingKeysWith: max)
         return period
     }
 
-    /// The same records, read by the columns of a later version. They need not have a value in the columns of its key.
+    /// Returns the period with the columns of a later version of the table. Its records need not have values in the
+    /// columns of that version's key.
     func read(byColumnsOf later: TableSchema) -> KeyPeriod {
         var period: KeyPeriod = self
         period.table = later

@@ -5,7 +5,8 @@ internal import Log
 internal import Reading
 internal import Session
 
-/// Finds a person's records in the log, whether they count or not: also former versions, and refused or void records.
+/// Finds all records in the log that an ``Erase`` must remove, such as those about one person. These include the
+/// records that no longer count for the table: former versions of rows, and refused or void records.
 ///
 /// Partition *p* of the topic that the table was copied from has the number −1 − *p* here.
 struct RecordSearch: Sendable {
@@ -222,7 +223,7 @@ struct RecordSearch: Sendable {
         return texts
     }
 
-    /// Those of the texts that no row has in the records that stay.
+    /// Returns those of `texts` that occur in no row of the records that stay.
     func exclusive(_ texts: Set<String>, to found: Found, _ services: CorrectionServices, below frontier: Frontier?)
         async throws -> Set<String>
     {
@@ -390,7 +391,8 @@ struct RecordSearch: Sendable {
 }
 
 extension OffsetSet {
-    /// Of what a ``RecordSearch`` has found.
+    /// The offsets that a ``RecordSearch`` has found in the table's own topic, without those in the topic that the
+    /// table was copied from.
     var inOwnTopic: OffsetSet { OffsetSet(ranges.filter { $0.key >= 0 }) }
 
     var inFormerTopic: OffsetSet {

@@ -6,7 +6,8 @@ internal import Session
 
 /// Amendments: a new version of a table that has them, and new versions of all that reads it.
 extension Action.Context {
-    /// With more changed records, views are built whole.
+    /// If an amendment changes more records than this, views are rebuilt completely instead of only for the changed
+    /// keys.
     private static let narrowedMax: Int64 = 200_000
 
     /// Gives tables their amendments, all or none. Returns what to tell the client, once queries see it.

@@ -14,7 +14,7 @@ struct LetterOrder: Sendable {
     var condition: ExpressionSyntax?
     /// The corrected record.
     var record: ExpressionSyntax?
-    /// Of a backfill.
+    /// The times after FROM and TO, if the statement is a BACKFILL.
     var times: (from: ExpressionSyntax?, to: ExpressionSyntax?)
 
     init(_ kind: Amendment.Kind, _ parser: inout StatementParser) throws(Failure) {
@@ -213,7 +213,8 @@ private struct Letters {
     }
 }
 
-/// These statements change a table's rows without writing them, so the checks of a write do not see them.
+/// The statements about dead letters change a table's rows without writing them, so the checks of a write do not see
+/// the change.
 extension Action.Context {
     /// Refuses the statement if it could break a unique or a foreign key. Returns the rules for checking its rows.
     fileprivate func rules(of table: Relation, before statement: String, deletes: Bool) async throws -> InputRules {

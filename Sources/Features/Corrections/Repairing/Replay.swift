@@ -4,7 +4,8 @@ internal import Log
 internal import SQL
 internal import Session
 
-/// Computes a view again, or a slice of it. Queries get the old rows meanwhile.
+/// The statement `REPLAY`, which computes a view again, either completely or for a range of time or a condition.
+/// Queries get the old rows until it is done.
 struct Replay: CustomStatement {
     static let form: String = "REPLAY view [FROM time] [TO time] [WHERE condition]"
     private let name: NameSyntax

@@ -3,7 +3,9 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-/// The session of a partial replay takes its steps. If that session fails, this takes the rest, with the slice from the journal.
+/// Finishes a partial replay whose session has failed. Normally the client's session takes all steps of the replay
+/// itself. If it fails, this workflow takes the remaining ones, and reads from the journal which slice was being
+/// replayed.
 struct ReplayWorkflow: Workflow {
     /// So long a record may be without a replay, before its client has asked for that or after it is done.
     private static let timeout: Duration = .seconds(5)
@@ -12,7 +14,7 @@ struct ReplayWorkflow: Workflow {
     static var record: (JobRecord) -> ReplayRecord? { \.replay }
     let sessions: Sessions
     let number: Int
-    /// Only the time between steps that have found no replay counts. There are no steps during a recovery.
+    /// How long no replay was found. Only the time between steps counts, and there are no steps during a recovery.
     var idle: Duration = .zero
 
     mutating func advance(_ record: ReplayRecord, _: Catalog, _ version: Int64) async throws(SessionError) -> Wake {

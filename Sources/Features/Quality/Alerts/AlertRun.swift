@@ -4,8 +4,10 @@ internal import Log
 internal import SQL
 internal import Session
 
-/// One run of an alert. All that it knows is in the alert's table, and it changes that under the table's lock. So a firing is
-/// written once, whichever node runs it and whenever one ends.
+/// One evaluation of an alert, which runs the alert's query and records the firings that begin or end.
+///
+/// All state of an alert is in the alert's table, and a run changes that table only under its lock. So each firing is
+/// written once, whichever node runs the alert and whenever a node fails.
 package struct AlertRun {
     let table: Relation
     let alert: Alert
@@ -114,7 +116,7 @@ package struct AlertRun {
         }
     }
 
-    /// Whether it may read counts of violations that are not known now, as after a restart.
+    /// Whether the alert's query may read counts of violations that are not known yet, as after a restart.
     private func buildsExpectations() async -> Bool {
         guard alert.query.lowercased().contains("expectations") else { return false }
         for own in catalog.entries where own.expectation != nil {

@@ -2,7 +2,8 @@ package import Dataflow
 package import SQL
 internal import Session
 
-/// What one run of an alert changes in its table. Nodes and test cases both decide with it.
+/// Decides which rows one run of an alert changes in the alert's table. Nodes and test cases use the same code for
+/// this.
 package struct AlertStep {
     /// A row of the table. Times are microseconds since 1970.
     package struct State {

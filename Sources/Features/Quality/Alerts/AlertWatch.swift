@@ -4,7 +4,8 @@ internal import Log
 internal import SQL
 internal import Session
 
-/// Runs the query of an alert.
+/// The job that evaluates one alert again and again, with an ``AlertRun`` at each interval. It waits longer than the
+/// interval if the alert's query is costly.
 struct AlertWatch: Job {
     let sessions: Sessions
     let id: RelationID

@@ -6,7 +6,7 @@ package import Session
 
 /// What one change has done to one object.
 package struct HistoryLine: Sendable {
-    /// Without its definitions.
+    /// The record of the change, without its definitions.
     let record: HistoryRecord
     let definition: DefinitionChange
     /// The name that the object has now. nil if it was dropped.
@@ -69,7 +69,7 @@ package struct History: Sendable {
     }
 
     private let services: ReleaseServices
-    /// nil if no rule holds for the client.
+    /// The client's rights, or nil if nothing restricts the client.
     private let rights: Rights?
 
     package init(_ sessions: Sessions, _ rights: Rights?) {
@@ -96,7 +96,8 @@ package struct History: Sendable {
         return Array(lines.prefix(count))
     }
 
-    /// For the names that relations had before a change, their present ones. Relations that no later change has touched are left out.
+    /// Maps the names that relations had before a change to their present names. Relations that no later change has
+    /// touched are left out.
     func presentNames(before change: Int64) async throws(CoordinationError) -> [String: String] {
         var names: [String: String] = [:]
         for (name, disposition) in try await read(backTo: change, { _ in true }) where name.subject == .relation {

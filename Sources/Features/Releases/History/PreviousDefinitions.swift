@@ -4,14 +4,14 @@ internal import Log
 package import SQL
 package import Session
 
-/// Names definitions of the history that are to be released again. Such a release is like that of a text without a file: it
-/// drops no relation, and each harmful effect needs consent.
+/// Selects earlier definitions from the history, so that they can be released again. Such a release behaves like that
+/// of a text without a file: it drops no relation, and each harmful effect needs consent.
 package struct PreviousDefinitions: Sendable {
     /// The number of a change.
     var change: Int64?
     /// Whether the definitions are those before that change.
     var isBefore: Bool = false
-    /// nil for all objects of the change.
+    /// The object to select, or nil for all objects of the change.
     var name: String?
 
     private typealias State = DefinitionChange.State
@@ -58,7 +58,8 @@ package struct PreviousDefinitions: Sendable {
         return draft
     }
 
-    /// Those of the wanted side: first of relations, schemas and connections, and then of policies.
+    /// Returns the definitions from before or after the change, as selected. The first list has relations, schemas and
+    /// connections, and the second has policies.
     private func states(in lines: [HistoryLine], of change: Int64) throws(SessionError) -> ([State], [State]) {
         guard !lines.isEmpty else {
             throw SessionError(
@@ -146,7 +147,7 @@ package struct PreviousDefinitions: Sendable {
         return try parse((texts + [state.sql]).joined(separator: "\n"), releaser)
     }
 
-    /// The same policies, with the present names of their relation and of what their conditions read.
+    /// Rewrites policies with the present names of their relation and of the relations that their conditions read.
     private func renamed(policies state: State, in catalog: Catalog, by former: PreviousNames, _ releaser: Releaser)
         async throws(SessionError) -> State
     {
@@ -193,7 +194,7 @@ extension ReleaseOptions {
         return draft
     }
 
-    /// Those that say why a release is made, or which former definitions it has.
+    /// The options that say why a release is made, or which former definitions it contains.
     package static let ofHistory: [String] = ["message", "commit", "change", "side", "relation"]
 
     /// Sets one of ``ofHistory``. Returns what a valid value is, if this one is none.
@@ -224,6 +225,6 @@ extension ReleaseOptions {
         return nil
     }
 
-    /// As `git describe --dirty` writes it.
+    /// Marks a commit whose files have uncommitted edits, as `git describe --dirty` does.
     package static let editedSuffix: String = "-dirty"
 }

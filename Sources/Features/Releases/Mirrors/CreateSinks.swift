@@ -4,7 +4,8 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-/// Creates a sink for each table and materialized view of a schema that has none yet, like ``CreateSources``.
+/// The statement `CREATE SINKS`, which creates a sink for each table and materialized view of a schema that has none
+/// yet. It works like ``CreateSources``.
 struct CreateSinks: CustomStatement {
     static let form: String =
         "CREATE SINKS [IN SCHEMA name] FOR 'pattern', … [EXCEPT 'pattern', …] WITH (connection = '…', table = '…*')"

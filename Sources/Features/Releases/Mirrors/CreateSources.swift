@@ -4,8 +4,9 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-/// Creates a source for each table of a database that has none yet. It runs their statements in one transaction, as
-/// its client. A table that cannot be read is left out, until ``NewTables`` finds that it can.
+/// The statement `CREATE SOURCES`, which creates a source for each table of a database that has none yet. The sources
+/// are created in one transaction, with the client's rights. A table that cannot be read is left out, until
+/// ``NewTables`` finds that it has become readable.
 struct CreateSources: CustomStatement {
     static let form: String =
         "CREATE SOURCES [IN SCHEMA name] FOR 'pattern', … [EXCEPT 'pattern', …] WITH (connection = '…')"
@@ -14,7 +15,7 @@ struct CreateSources: CustomStatement {
 
     init(_ parser: inout StatementParser) throws(Failure) { family = try Family(&parser, options: &options) }
 
-    /// It has the options of each source, with those of the connection.
+    /// Returns a table schema with the options that each source will get, including those of the connection.
     private func draft(_ binder: StatementBinder) throws(Failure) -> TableSchema {
         for option in options where ["table", "topic", TableFamily.option.name].contains(option.name) {
             throw Failure(

@@ -6,8 +6,11 @@ internal import Glibc
 internal import SQL
 internal import Session
 
-/// What `CREATE SOURCES` or `CREATE SINKS` has said. Each member keeps it in an option, so it lasts as long as they do.
-/// This is a stored format.
+/// The arguments of a `CREATE SOURCES` or `CREATE SINKS` statement: which tables it covers, and with which options.
+/// ``NewTables`` uses them to cover tables that appear later.
+///
+/// Each source or sink that the statement has created keeps this value in an option, so the family lasts as long as any
+/// of its members. This is a stored format.
 struct Family: Sendable, Equatable, Codable {
     let schema: String
     private(set) var patterns: [String] = []
@@ -28,7 +31,7 @@ struct Family: Sendable, Equatable, Codable {
         }
     }
 
-    /// That of a source or a sink with these options. nil if it has none.
+    /// Reads the family from the options of a source or a sink. Fails if the options have none.
     init?(of own: [String: String]) {
         guard let text: String = own[TableFamily.option.name] else { return nil }
         do { self = try JSONDecoder().decode(Family.self, from: Data(text.utf8)) } catch { return nil }

@@ -4,14 +4,15 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-/// On the driver: gives the new tables of a database their sources and sinks, as their ``Family`` says.
+/// The job that creates sources and sinks for the tables that appear in a database after `CREATE SOURCES`, as their
+/// ``Family`` says. It runs on the driver.
 struct NewTables: Job {
     private let sessions: Sessions
-    /// By the oldest source of each family.
+    /// The last inspection of each family, by the id of the family's oldest source.
     private var looks: [RelationID: Inspection] = [:]
 
     private struct Inspection {
-        /// What it has depended on.
+        /// The list of tables that the inspection was based on.
         let list: [UInt8]
         let options: [String: String]
         let problems: [String]
@@ -51,7 +52,8 @@ struct NewTables: Job {
         return .on(.log, after: .seconds(1))
     }
 
-    /// It acts as the owner of the family's oldest source, and in that one's schema. Returns what has failed.
+    /// Adds the new tables to a family. It acts as the owner of the family's oldest source, and in that source's
+    /// schema. Returns the failures.
     private func add(to family: Family, of source: Relation, _ own: TableSchema, _ positions: [String: [UInt8]]) async
         -> [String]
     {

@@ -4,7 +4,7 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-/// Changes a source's ``DeclinedColumns`` in place.
+/// The statement `ALTER SOURCE name {DECLINE | FOLLOW} COLUMN`, which changes a source's ``DeclinedColumns`` in place.
 struct DeclineColumns: CustomStatement {
     static let form: String = "ALTER SOURCE name {DECLINE | FOLLOW} COLUMN column, …"
     private let name: NameSyntax

@@ -4,7 +4,8 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-/// Asks the other sides of a draft, through its connections as it would have them, and with its client's rights.
+/// Asks the external systems that a draft's sources and sinks use whether they fit the draft. It uses the connections
+/// as they would be after the release, and acts with the rights of the release's client.
 struct DraftProbe {
     let rights: Rights?
     /// Why some were not compared.
@@ -19,7 +20,7 @@ struct DraftProbe {
     private var connections: [String: [String: String]] = [:]
     /// The connections that have not answered, or that the client may not try.
     private var silent: Set<String> = []
-    /// Those that there are after the release. nil until they are needed.
+    /// The sinks that will exist after the release. They are computed when first needed.
     private var sinks: [(name: String?, sink: SinkDefinition)]?
     private var positions: [String?: [String: [UInt8]]] = [:]
 
@@ -44,7 +45,7 @@ struct DraftProbe {
 
     private func allows(_ demands: [Demand]) -> Bool { demands.allSatisfy { rights?.allows($0, in: catalog) != false } }
 
-    /// nil if it cannot be asked.
+    /// Asks an external system with `look`. Returns nil if the system cannot be asked.
     private mutating func ask<Answer>(
         _ name: String, _ given: [String: String], _ look: ([String: String]) async throws(ConnectorError) -> Answer?
     ) async throws(SessionError) -> Answer? {
@@ -68,7 +69,8 @@ struct DraftProbe {
         }
     }
 
-    /// nil unless it is a source of the client whose other side has a schema.
+    /// Compares a source with the schema in its external system. Returns nil unless the client owns the source and that
+    /// system has a schema.
     mutating func compare(_ relation: Relation) async throws(SessionError) -> Findings? {
         guard var table: TableSchema = relation.schema.map(catalog.state.connected), allows([.own(relation.id)]),
             connectors.tellsChanges(table) || table.options["schema_registry"] != nil

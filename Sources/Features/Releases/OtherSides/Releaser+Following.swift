@@ -6,7 +6,7 @@ internal import Session
 
 /// What becomes of the changes of a source's other side: a release of those that may pass, and why the others wait.
 struct Following {
-    /// nil if none may pass.
+    /// The release of the changes that may be followed now, or nil if there are none.
     var draft: ReleaseDraft?
     var waiting: [SchemaChange] = []
     /// The effects that nobody has accepted, and what no consent can mend.
@@ -23,7 +23,7 @@ struct Following {
         )
     }
 
-    /// For the user. nil if nothing waits.
+    /// Tells the user which changes wait, and how to go on. Returns nil if nothing waits.
     func note(for table: Relation) -> String? {
         guard !waiting.isEmpty else { return nil }
         let more: String = waiting.count > 5 ? ", and \(waiting.count - 5) more changes" : ""

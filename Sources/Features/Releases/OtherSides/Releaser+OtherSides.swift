@@ -9,7 +9,7 @@ extension Releaser {
     /// A source that serves, and how its other side differs from it.
     private struct Source {
         let table: Relation
-        /// That of its statement in the draft.
+        /// The index of the source's statement in the draft.
         let place: Int
         let findings: Findings
         /// Whether the file leaves its columns to the other side.

@@ -5,10 +5,12 @@ internal import Log
 internal import SQL
 internal import Session
 
-/// On the driver: releases the harmless changes of sources' other sides. For the others, it keeps a record that is blocked.
+/// The job that follows changes of schemas in the external systems that sources read, such as a new column in a
+/// database. It runs on the driver, and releases the harmless changes by itself. For the other changes it keeps a
+/// blocked record, until a user decides.
 struct SchemaWatch: Job {
     private let releaser: Releaser
-    /// By topic.
+    /// The last inspection of each source, by topic.
     private var looks: [String: Inspection] = [:]
     /// What the registries have had, by topic, and when they are asked again.
     private var registered: [String: [SchemaChange]] = [:]

@@ -146,12 +146,12 @@ extension Release {
 }
 
 extension Relation {
-    /// Whether it has no records, target or numbers of its own, so that it can be inactive without harm.
+    /// Whether the relation has no records, target or numbers of its own, so that it can be inactive without harm.
     fileprivate var isOnlyDefinition: Bool { schema == nil && kind != .sink && !isSequence }
 
-    /// Whether it is a table or a source, and not an alert or a recorded function.
+    /// Whether the relation is a table or a source, and not an alert or a recorded function.
     fileprivate var isTable: Bool { schema != nil && alert == nil && recorded == nil }
 
-    /// What it reads, and the other tables that its foreign keys refer to.
+    /// The relations that this one reads, and the other tables that its foreign keys refer to.
     fileprivate var needs: [RelationID] { dependencies + (constraints ?? []).compactMap(\.target).filter { $0 != id } }
 }

@@ -1,11 +1,11 @@
 package import Dataflow
 package import SQL
 
-/// The versions of a release that were dropped because they had read what an amendment replaces: staged ones, or those
-/// for a rollback. They are built again from their statements.
+/// Rebuilds the inactive versions of a release: the staged ones, or those kept for a rollback. Such versions are
+/// dropped when an amendment replaces records that they have read, and are then built again from their statements.
 package struct OtherVersion: Sendable {
     private let release: Release
-    /// In the order of their creation.
+    /// The versions to rebuild, in the order of their creation.
     private let members: [(place: Int, version: Release.Version, relation: Relation, serving: RelationID?)]
 
     package init(of release: Release) {

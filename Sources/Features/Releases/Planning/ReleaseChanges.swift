@@ -1,13 +1,14 @@
 package import Dataflow
 package import SQL
 
-/// Compares a draft with the catalog: what is added, changed, renamed and dropped, and what follows.
+/// Compares a draft with the catalog, as the first step of a ``ReleasePlan``. It finds the relations that the draft
+/// adds, changes, renames and drops, and those that must be rebuilt because their input changes.
 struct ReleaseChanges {
     /// A relation that the release adds or touches.
     struct Item {
         var change: Release.Member.Change
         var old: Relation?
-        /// nil for what is dropped.
+        /// The statement of the new version, or nil if the relation is dropped.
         var statement: ReleaseDraft.Statement?
         var name: NameSyntax
         /// The options that change in place. nil if there are none.
@@ -18,22 +19,22 @@ struct ReleaseChanges {
     private struct Written {
         let statement: ReleaseDraft.Statement
         let kind: DefinitionKind
-        /// With its schema.
+        /// The relation's name, including its schema.
         let name: NameSyntax
-        /// nil if it has a syntax error, which is reported when it is compiled.
+        /// The parsed statement, or nil if it has a syntax error. The error is reported when the statement is compiled.
         var syntax: DefinitionSyntax?
         /// The relation that it is the next version of.
         var old: Relation?
 
         var topic: String? { syntax?.option("topic") }
 
-        /// Whether it defines the relation as that is now, apart from the name.
+        /// Whether the statement defines `relation` as it is now, apart from the name.
         func defines(_ relation: Relation, in catalog: Catalog) -> Bool {
             guard let syntax else { return false }
             return relation.isDefined(by: syntax.text, in: statement.scoped(catalog), style: statement.style)
         }
 
-        /// Whether it has the tree that the relation was created with. No name needs to be resolved for that.
+        /// Whether the statement has the syntax tree that `relation` was created with. This check resolves no names.
         func hasTree(of relation: Relation) -> Bool {
             guard let syntax, kind == DefinitionKind(relation.kind) else { return false }
             return DefinitionSyntax.haveSameTree(relation.statement, syntax.text)
@@ -45,7 +46,8 @@ struct ReleaseChanges {
         }
     }
 
-    /// Those of the draft in its order, and then the others in the order of their creation.
+    /// The affected relations: first those of the draft in the draft's order, and then the others in the order of their
+    /// creation.
     private(set) var items: [Item] = []
     private(set) var file: Release.File?
     private(set) var formerFile: Release.File?
@@ -141,13 +143,15 @@ struct ReleaseChanges {
     private struct Overlap {
         let file: Release.File
         let name: PipelineName
-        /// Its relations that exist, and those of them that the draft has under the same and under other names.
+        /// How many of the file's relations exist, and how many of those the draft has under the same name and under
+        /// another name.
         let there: Int
         let same: Int
         let renamed: Int
         let dropsTable: Bool
 
-        /// With no name in common, it is another file of the same shape.
+        /// The part of the file's relations that the draft has. It is 0 if they have no name in common, because the
+        /// draft is then another file of the same shape.
         var share: Double { same == 0 ? 0 : Double(same + renamed) / Double(there) }
     }
 

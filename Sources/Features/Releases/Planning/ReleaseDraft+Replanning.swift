@@ -5,7 +5,7 @@ internal import SQL
 internal import Session
 
 extension ReleaseDraft {
-    /// The same view with the plan that it would get now.
+    /// Makes a draft that rebuilds `view` with the plan that it would get now.
     init(replanning view: Relation, statistics: @escaping @Sendable (RelationID) -> RowStatistics?) {
         self.init(source: "REPLAN \(view.name)", tag: "REPLAN")
         rebuilt = [view.id]

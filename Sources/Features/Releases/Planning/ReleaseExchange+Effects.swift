@@ -26,7 +26,8 @@ extension Release {
     }
 }
 
-/// They are read from the change itself, so that what is shown is what is done.
+/// The effects of a switch or a rollback are derived from its own operations, so that the user is shown exactly what
+/// will be done.
 extension ReleaseExchange {
     private var toNew: Bool { release.state == .switched }
 
@@ -39,7 +40,7 @@ extension ReleaseExchange {
             }
     }
 
-    /// Each relation of the release before the change, and after it.
+    /// Each relation of the release, as it is before the change and after it.
     package var versions: [(member: Release.Member, from: Relation?, to: Relation?)] {
         release.members.map { member in
             let (gone, serving) = release.sides(of: member)
@@ -47,7 +48,8 @@ extension ReleaseExchange {
         }
     }
 
-    /// Those on relations and connections. `isSeen` says whether the client may know of a relation. Call it on a compiler's thread.
+    /// Returns the effects on relations and connections. `isSeen` says whether the client may know of a relation. Call
+    /// this on a compiler's thread.
     package func effects(isSeen: (RelationID) -> Bool) -> [ReleaseEffect] {
         var effects: [ReleaseEffect] = []
         for (member, from, to) in versions {
@@ -235,7 +237,8 @@ extension ReleaseExchange {
 }
 
 extension ColumnSchema {
-    /// nil if all values stay, or are refused.
+    /// Describes how the values of `old` change in this column. Returns nil if each value either stays the same or is
+    /// refused.
     package func change(ofValuesOf old: ColumnSchema) -> String? {
         let isExact: Bool =
             type == old.type

@@ -1,13 +1,18 @@
 package import Dataflow
 package import SQL
 
-/// The change that lets one version of a release serve in the place of the other: a switch, or a rollback.
+/// Computes the change of the catalog that lets one version of a release serve in the place of the other: a switch to
+/// the new version, or a rollback to the old one.
+///
+/// Create it for a release and a catalog, and call `run`. That checks whether the exchange is still possible, and
+/// collects ``operations``. It changes nothing on the node: the ``Releaser`` reads the effects from the result, and
+/// submits the operations once the user has accepted the harmful effects.
 package struct ReleaseExchange: Sendable {
     package private(set) var operations: [CatalogOperation] = []
-    /// Those of them that are the comments and indexes of its file.
+    /// The ``operations`` that apply the comments and indexes of the release's file.
     package private(set) var additions: [CatalogOperation] = []
     package private(set) var release: Release
-    /// With the operations so far.
+    /// The catalog with the operations so far applied.
     package private(set) var catalog: Catalog
     package let before: Catalog
     /// The relations of developers' copies that go, because they read a version that stops serving.

@@ -1,10 +1,11 @@
 package import Dataflow
 package import SQL
 
-/// A draft, compiled for one catalog.
+/// A draft, compiled for one catalog: the new versions that a release will build, and the operations that create them.
 ///
-/// Each new version is compiled under its own name, while the old one is still there under another. So it can share
-/// the old one's operators.
+/// ``ReleaseChanges`` says which relations are affected. Each new version is compiled under its final name, while the
+/// old version is still in the catalog under another name, so that the new version can share the old one's operators.
+/// Making a plan changes nothing on the node, and a plan is valid only for the catalog that it was made for.
 package struct ReleasePlan: Sendable {
     /// A new version under its own name.
     package struct Version: Sendable {
@@ -14,9 +15,9 @@ package struct ReleasePlan: Sendable {
         package let estimate: BuildEstimate
     }
 
-    /// Its record, before it is staged.
+    /// The record of the release, as it is before staging.
     package private(set) var release: Release
-    /// They come first: new schemas and connections.
+    /// The operations that must come first: new schemas and connections.
     package private(set) var prelude: [CatalogOperation] = []
     /// Sinks come last.
     package private(set) var versions: [Version] = []
@@ -27,7 +28,7 @@ package struct ReleasePlan: Sendable {
     /// The catalog with the new versions. The old ones are still in it, under other names.
     package private(set) var after: Catalog
     package private(set) var notes: [String] = []
-    /// Whether it only adds relations, which can serve as soon as they are built.
+    /// Whether the release only adds relations, which can serve as soon as they are built.
     package private(set) var isDirect: Bool = false
     /// Where the new versions are inactive, and what creates that schema.
     private var schema: String = ""
@@ -103,7 +104,7 @@ package struct ReleasePlan: Sendable {
         release.keepLonger(ifAskedBy: draft)
     }
 
-    /// Whether it changes no relation, and adds nothing.
+    /// Whether the plan changes no relation and adds nothing.
     package var isEmpty: Bool {
         release.members.isEmpty && additions.isEmpty && prelude.isEmpty && draft.operations.isEmpty
             && !changesConnections && release.terms?.findings == nil
@@ -386,7 +387,7 @@ package struct ReleasePlan: Sendable {
 }
 
 extension Release {
-    /// Without the statements that no switch needs.
+    /// The release as it is stored, without the statements that no switch needs.
     package var stored: Release {
         var record: Release = self
         for (place, member) in members.enumerated()
