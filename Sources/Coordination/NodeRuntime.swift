@@ -419,8 +419,8 @@ package import Logging
     /// Makes a snapshot before the node stops, if it drives the epochs. It takes a few seconds at most.
     package func makeLastSnapshot() async { await snapshots.makeLast() }
 
-    /// Reads all files of an epoch's snapshot. The error names the first one that is missing or damaged. With `replays`,
-    /// also replays the log and compares the rows of all views.
+    /// Reads all files of an epoch's snapshot. The error names the first one that is missing or damaged. With
+    /// `replays`, also replays the log and compares the rows of all views.
     package func verifySnapshot(
         _ epoch: Epoch, replays: Bool = false
     ) async throws(CoordinationError) -> SnapshotCheck {

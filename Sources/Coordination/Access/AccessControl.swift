@@ -111,8 +111,8 @@ extension NodeRuntime {
         try await pauseSinksOnFormerNodes(since: before)
     }
 
-    /// Whether the log has a topic with this name, whoever made it. In the embedded log, one that has had neither records
-    /// nor an owner does not count: it is left by a `CREATE` whose node has failed.
+    /// Whether the log has a topic with this name, whoever made it. In the embedded log, one that has had neither
+    /// records nor an owner does not count: it is left by a `CREATE` whose node has failed.
     package func hasUsedTopic(_ name: String) async throws(CoordinationError) -> Bool {
         let count: Int? = try await context.once { () async throws(LogError) in try await context.log.topics() }
             .first { $0.name == name }?.configuration.partitions

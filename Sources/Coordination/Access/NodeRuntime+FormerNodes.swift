@@ -2,8 +2,8 @@ internal import Cluster
 internal import Dataflow
 
 extension NodeRuntime {
-    /// Pauses the sinks that a change of rights has just stopped, while the cluster has nodes that do not check the rights of
-    /// a sink's owner. Such nodes obey an order to pause.
+    /// Pauses the sinks that a change of rights has just stopped, while the cluster has nodes that do not check the
+    /// rights of a sink's owner. Such nodes obey an order to pause.
     func pauseSinksOnFormerNodes(since before: Policy?) async throws(CoordinationError) {
         guard let before, control.state.member(below: WireVersions.safeDefaults) != nil else { return }
         while let policy: Policy = lastPolicy {

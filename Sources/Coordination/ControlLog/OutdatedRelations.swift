@@ -3,8 +3,8 @@ package import Dataflow
 
 /// The views and sinks whose rows a corrected fault may have made wrong, for one version of the catalog.
 ///
-/// Every query asks for them, so they are looked for only once for each version. Every node finds them by itself, which marks
-/// answers as stale from the first query after an upgrade on.
+/// Every query asks for them, so they are looked for only once for each version. Every node finds them by itself, which
+/// marks answers as stale from the first query after an upgrade on.
 struct OutdatedRelations {
     private(set) var stale: [RelationID: OutdatedRelation] = [:]
     private var version: Int64?

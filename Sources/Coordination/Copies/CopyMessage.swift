@@ -90,8 +90,8 @@ enum CopyMessage {
 }
 
 extension ControlState {
-    /// The node that keeps the copies of another one's shards: the next in the assignment, and in another zone if there is one.
-    /// nil if there is no other node, or while nodes of an earlier release have work.
+    /// The node that keeps the copies of another one's shards: the next in the assignment, and in another zone if there
+    /// is one. nil if there is no other node, or while nodes of an earlier release have work.
     func holderOfCopies(of node: NodeID, in assignment: Assignment) -> NodeID? {
         let nodes: [NodeID] = assignment.nodes
         let all: [NodeDescription] = nodes.compactMap { cluster.registration($0.incarnation)?.description }

@@ -99,7 +99,8 @@ extension CatalogChanges {
         // An event would miss the rows that wait in the table that it looks up, and a lookup is never corrected.
         let events: [TableSchema] = state.nodes.filter(\.kind.isLookup).flatMap { state.tables(under: $0.owner) }
         held = withGroups(held.union(events.map(\.topic)))
-        // Only the clients of the given topics wait. A transaction may write to one of the others, and to any further table.
+        // Only the clients of the given topics wait. A transaction may write to one of the others, and to any further
+        // table.
         let written: Set<String> = topicsOfClients
         return written.isDisjoint(with: held.subtracting(topics)) ? held : held.union(written)
     }

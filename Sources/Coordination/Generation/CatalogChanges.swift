@@ -110,8 +110,8 @@ internal import Log
         return answer.version
     }
 
-    /// Nodes before ``WireVersions/safeDefaults`` cannot read ``Relation/passesStyleOn``. A view has the same rows without
-    /// it if all plain views and functions have that view's time zone and date style.
+    /// Nodes before ``WireVersions/safeDefaults`` cannot read ``Relation/passesStyleOn``. A view has the same rows
+    /// without it if all plain views and functions have that view's time zone and date style.
     private func withoutNeedlessStyles(_ operations: [CatalogOperation]) -> [CatalogOperation] {
         let inlined: [Relation] = (state.catalog.ordered + operations.deployments.map(\.relation)).filter {
             $0.node == nil

@@ -298,8 +298,8 @@ extension Generations {
         sinks.committed()
     }
 
-    /// While a sink is under a policy that reads the clock, an epoch with a new tick gets one more tick. The policy then
-    /// judges the epoch's rows by a time at which all of them had been written.
+    /// While a sink is under a policy that reads the clock, an epoch with a new tick gets one more tick. The policy
+    /// then judges the epoch's rows by a time at which all of them had been written.
     private func withLastTick(_ frontier: Frontier) async -> Frontier {
         let before: Int64 = current.progress.committed.frontier[SystemTopic.clock]
         let state: ControlState = control.state
@@ -334,8 +334,8 @@ extension Generations {
             do throws(LogError) {
                 return try await epochWriter.append([append], idempotency: nil)
             } catch {
-                // Callers that change the catalog or want a snapshot wait for an epoch. They must not wait until somebody
-                // makes room on the disk.
+                // Callers that change the catalog or want a snapshot wait for an epoch. They must not wait until
+                // somebody makes room on the disk.
                 if error.code == .diskFull {
                     snapshots.end(CoordinationError(error))
                     changes.end(

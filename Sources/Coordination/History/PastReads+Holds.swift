@@ -8,7 +8,8 @@ extension NodeRuntime {
 
     /// The hold whose epoch a read of these relations gets instead of `point`. nil if none of them is held there.
     ///
-    /// - Throws: `refused` if they were held at that point, and that hold has ended. Its last good epoch is then not known.
+    /// - Throws: `refused` if they were held at that point, and that hold has ended. Its last good epoch is then not
+    ///   known.
     func hold(over relations: [RelationID], at point: ReadPoint, timeout: Duration) async throws(CoordinationError)
         -> ViewHold?
     {

@@ -297,7 +297,8 @@ extension NodeRuntime {
     private func tokens(of relation: Relation) -> ResumeTokens {
         if knownTokens.catalogVersion != state.catalogVersion { knownTokens = (state.catalogVersion, [:]) }
         if let known: ResumeTokens = knownTokens.byRelation[relation.id] { return known }
-        // A version that a release has dropped serves until the switch takes effect. Its successor reads the same topics.
+        // A version that a release has dropped serves until the switch takes effect. Its successor reads the same
+        // topics.
         let made = ResumeTokens(for: relation, like: state.catalog[named: relation.name]?.id, state)
         knownTokens.byRelation[relation.id] = made
         return made

@@ -4,8 +4,8 @@ internal import Log
 internal import Logging
 
 extension NodeRuntime {
-    /// Computes a materialized view or a table with a key anew, and compares its rows at one epoch. Compares a source or
-    /// a sink with its other side.
+    /// Computes a materialized view or a table with a key anew, and compares its rows at one epoch. Compares a source
+    /// or a sink with its other side.
     ///
     /// - Throws: `timeout` if the task is cancelled.
     package func verify(_ id: RelationID, repairs: Bool = false) async throws(CoordinationError) -> Verification {

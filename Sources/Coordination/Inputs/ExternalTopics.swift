@@ -135,7 +135,8 @@ internal import Logging
         }
     }
 
-    /// Waits until a topic is back that has stopped after an outage, and returns its name. nil if the task is cancelled.
+    /// Waits until a topic is back that has stopped after an outage, and returns its name. nil if the task is
+    /// cancelled.
     func untilBack() async -> String? {
         while !Task.isCancelled {
             for topic in control.state.orderedTopics where epochs.stoppedSources[topic.frontierName] != nil {

@@ -13,7 +13,8 @@ struct FinishedTables {
     /// The tables that operators combine a finished table with.
     struct Partners {
         var tables: Set<RelationID> = []
-        /// Whether rows of these tables wait for this table's watermark, as with `FOR SYSTEM_TIME AS OF`. They need no event time.
+        /// Whether rows of these tables wait for this table's watermark, as with `FOR SYSTEM_TIME AS OF`. They need no
+        /// event time.
         var areWaiting: Bool = false
     }
 
@@ -53,7 +54,8 @@ struct FinishedTables {
         return found.filter { !$0.value.tables.isEmpty }
     }
 
-    /// Whether a table ends with its files. The version that serves must too, because all versions share its records and floors.
+    /// Whether a table ends with its files. The version that serves must too, because all versions share its records
+    /// and floors.
     static func readsFilesOnce(_ id: RelationID, _ state: ControlState) -> Bool {
         guard let table: TableSchema = state.catalog[id]?.schema, table.readsFilesOnce else { return false }
         return state.topics[table.topic]?.tables.contains {

@@ -5,8 +5,9 @@ internal import Reading
 
 /// Chooses the floors that close the last windows over tables whose files were read to their end.
 ///
-/// No later record will close these windows. A floor goes only as far as the last of them needs, so that views which keep
-/// their newest windows still have them. Only the gates that hold the windows' rows know that time, so the workers are asked.
+/// No later record will close these windows. A floor goes only as far as the last of them needs, so that views which
+/// keep their newest windows still have them. Only the gates that hold the windows' rows know that time, so the workers
+/// are asked.
 struct LastWindows {
     /// A gate that emits rows when their windows close, and whose tables all read files once.
     struct Gate {

@@ -21,8 +21,8 @@ extension NodeRuntime {
 
     /// Runs `body` while no epoch reads further in the topics of these tables.
     ///
-    /// Within `body`, ``end(of:)`` gives the limit of the hold. A change of the catalog ends the hold when it takes effect, and
-    /// is a conflict if the hold has ended before.
+    /// Within `body`, ``end(of:)`` gives the limit of the hold. A change of the catalog ends the hold when it takes
+    /// effect, and is a conflict if the hold has ended before.
     package nonisolated func holdingInput<Failure: Error>(
         of tables: [TableSchema], _ body: () async throws(Failure) -> Void
     ) async throws(CoordinationError) -> Result<Void, Failure> {

@@ -76,7 +76,8 @@ package struct SourceRequest: Hashable, Sendable, Codable {
 
     // MARK: From positions to a frontier
 
-    /// Waits until this node serves an epoch that has the wanted writes to the tables under `relations`, and returns it.
+    /// Waits until this node serves an epoch that has the wanted writes to the tables under `relations`, and returns
+    /// it.
     func epoch(covering wanted: WantedWrites, under relations: [RelationID], until deadline: ContinuousClock.Instant)
         async throws(WaitFailure) -> Epoch
     {
@@ -252,7 +253,8 @@ package struct SourceRequest: Hashable, Sendable, Codable {
 }
 
 extension NodeRuntime {
-    /// Waits until this node serves an epoch that has the wanted writes to the tables under `relations`, and returns it.
+    /// Waits until this node serves an epoch that has the wanted writes to the tables under `relations`, and returns
+    /// it.
     package nonisolated func epoch(
         covering wanted: WantedWrites, under relations: [RelationID], until deadline: ContinuousClock.Instant
     ) async throws(WaitFailure) -> Epoch {

@@ -42,7 +42,8 @@ package actor LocalMember: Member {
         var failureCount: Int = 0
     }
 
-    /// The shards of versions that no longer serve, and since when. Subscribers read them even if they are dropped at once.
+    /// The shards of versions that no longer serve, and since when. Subscribers read them even if they are dropped at
+    /// once.
     private var superseded: [RelationID: (shards: [ViewShard], since: ContinuousClock.Instant)] = [:]
     private static let supersededTime: Duration = .seconds(10)
 

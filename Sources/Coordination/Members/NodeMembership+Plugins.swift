@@ -45,8 +45,8 @@ extension NodeRuntime {
     /// Why the pipeline is paused, if that is for want of a plug-in.
     package var pluginPause: String? { membership.pluginPause }
 
-    /// If the pipeline is paused only for views that are about to be replaced, it suspends them and waits until the rest
-    /// runs. Returns whether it did.
+    /// If the pipeline is paused only for views that are about to be replaced, it suspends them and waits until the
+    /// rest runs. Returns whether it did.
     package func giveUp(withoutPlugins replaced: Set<RelationID>) async throws(CoordinationError) -> Bool {
         guard let pause: String = membership.pluginPause else { return false }
         let keys: Set<String> = membership.lackedPlugins

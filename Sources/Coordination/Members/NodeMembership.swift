@@ -93,8 +93,8 @@ internal import Logging
             "this node gets no work, because it lacks \(state.need(of: lacking)); start it with --plugins")
     }
 
-    /// Why nothing is read, computed or written. nil unless a node of the generation was started with `--safe`, or lacks a
-    /// plug-in.
+    /// Why nothing is read, computed or written. nil unless a node of the generation was started with `--safe`, or
+    /// lacks a plug-in.
     var pause: String? {
         if let pluginPause { return pluginPause }
         let remedy = "DROP and ALTER work. To go on, start"
@@ -214,7 +214,8 @@ internal import Logging
 
     // MARK: Decisions
 
-    /// Passes an event to the node's decisions and carries out their effects. ``MembershipLoop`` makes the appends, in order.
+    /// Passes an event to the node's decisions and carries out their effects. ``MembershipLoop`` makes the appends, in
+    /// order.
     func feed(_ event: ClusterNode.Event) {
         for effect in membershipState?.handle(event, controlState: control.state, now: context.now) ?? [] {
             carryOut(effect)
@@ -324,8 +325,8 @@ internal import Logging
             generation: membershipState.adopted?.generation ?? 0)
     }
 
-    /// Appends a question to the coordinator, or the coordinator's heartbeat. If it is not read back in time, it is appended
-    /// again.
+    /// Appends a question to the coordinator, or the coordinator's heartbeat. If it is not read back in time, it is
+    /// appended again.
     private func heartbeat(_ value: [UInt8]) async {
         let needed = (membershipState?.heartbeatOffset ?? 0) - Self.heartbeatsKept
         do throws(CoordinationError) {

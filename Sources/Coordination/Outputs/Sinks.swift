@@ -91,8 +91,8 @@ internal import Logging
 
     // MARK: Effects
 
-    /// Takes over all sinks, so that no earlier driver can continue. Returns the last batch of each, and why it cannot be
-    /// read for some.
+    /// Takes over all sinks, so that no earlier driver can continue. Returns the last batch of each, and why it cannot
+    /// be read for some.
     func open() async throws(CoordinationError) -> (last: [RelationID: SinkRecord], unreadable: [Int64: String]) {
         (logs, runs, due, opened, arrived) = ([:], [:], [:], [:], [:])
         var records: [RelationID: SinkRecord] = [:]

@@ -113,7 +113,8 @@ internal import Log
 
     // MARK: In the pipeline's workers
 
-    /// Holds what a dataflow of the driver reads, until it is released. Returns what its workers must restore, if anything.
+    /// Holds what a dataflow of the driver reads, until it is released. Returns what its workers must restore, if
+    /// anything.
     ///
     /// - Throws: `sourceFailed`, because only the dataflow's relations are affected.
     func prepare(_ setup: inout DataflowSetup, in dataflow: DataflowID, owners: [Int32], from checkpoint: Checkpoint?)

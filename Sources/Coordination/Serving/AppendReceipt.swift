@@ -18,8 +18,8 @@ package struct AppendReceipt: Sendable, Equatable {
     package var parsed: ParsedPush?
     /// The records as the log has them, if a ``PushValidator`` has refused some. Otherwise nil.
     package var screened: RecordSet?
-    /// The tables that served when the records were appended. A push may have waited for a switch, so these can be other
-    /// versions than those with which it began.
+    /// The tables that served when the records were appended. A push may have waited for a switch, so these can be
+    /// other versions than those with which it began.
     package var tables: [TableSchema] = []
 
     package struct Location: Sendable, Hashable, BitwiseCopyable {

@@ -3,8 +3,8 @@ internal import Dataflow
 internal import Log
 
 extension CatalogState {
-    /// For each view whose missing rows could mislead the reader of a query, the views in which they may have failed, the
-    /// nearest first. Other queries are spared the read of the dead letters.
+    /// For each view whose missing rows could mislead the reader of a query, the views in which they may have failed,
+    /// the nearest first. Other queries are spared the read of the dead letters.
     func sourcesOfMissingRows(in relations: [RelationID], _ query: QueryPlan?, _ read: ViewRead)
         -> [RelationID: [RelationID]]
     {

@@ -26,8 +26,8 @@ package struct ViewRead: Sendable {
     package var scans: [RelationID: any RowPages] = [:]
     /// The hold, if an expectation keeps the relations at an earlier epoch. The rows are then that epoch's.
     package var hold: ViewHold?
-    /// The views that lacked failed rows at this epoch, each with the nearest view that had dead letters. It names only those
-    /// that the query aggregates or searches for missing partners, or in which it has found nothing.
+    /// The views that lacked failed rows at this epoch, each with the nearest view that had dead letters. It names only
+    /// those that the query aggregates or searches for missing partners, or in which it has found nothing.
     package var incomplete: [RelationID: RelationID] = [:]
     /// For a read of an earlier epoch: the dead letters of that epoch that can hold the relations.
     var holdingLetters: HoldingLetters = [:]

@@ -20,8 +20,8 @@ internal import Synchronization
     private let generation: CurrentGeneration
     /// The epoch that queries see, or nil before the first commit that they may see.
     private(set) var serving: Serving?
-    /// Whether `serving` comes from an incarnation of this node that has ended. The other nodes have gone on since, so queries
-    /// must not see it. But other nodes may still read its rows here.
+    /// Whether `serving` comes from an incarnation of this node that has ended. The other nodes have gone on since, so
+    /// queries must not see it. But other nodes may still read its rows here.
     private(set) var isOutlived = false
     /// The epoch from which all relations of `serving` have their rows.
     private var allActiveAt: Epoch = .min
@@ -302,7 +302,8 @@ internal import Synchronization
         }
     }
 
-    /// Waits while the cluster recovers. Returns whether to read again, which is also worth it after a broken connection.
+    /// Waits while the cluster recovers. Returns whether to read again, which is also worth it after a broken
+    /// connection.
     func awaitNewer(than old: Serving, until deadline: ContinuousClock.Instant) async -> Bool {
         _ = await EventWatch(.epochs, context).wait(atMost: min(deadline - .now, .milliseconds(500))) {
             phase == .stopped || serving?.epoch != old.epoch || serving?.group.placement != old.group.placement

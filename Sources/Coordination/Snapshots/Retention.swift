@@ -203,7 +203,8 @@ internal import Logging
 
     /// Deletes a topic's records below these offsets, unless a start may need them.
     ///
-    /// - Throws: ``CoordinationError``: `refused` with the names of the views, `logBusy` while a reader holds some of them, `topicUnknown` or `log`.
+    /// - Throws: ``CoordinationError``: `refused` with the names of the views, `logBusy` while a reader holds some of
+    ///   them, `topicUnknown` or `log`.
     func trim(_ topic: String, below: [TopicPartition: Int64]) async throws(CoordinationError) {
         guard !topic.hasPrefix(SystemTopic.prefix) else {
             throw CoordinationError(.refused, "topic \"\(topic)\" belongs to Dataprism itself")

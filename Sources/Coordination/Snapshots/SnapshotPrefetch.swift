@@ -80,7 +80,8 @@ internal import Logging
         }
     }
 
-    /// For each vnode, whether this node has it, or gets it when one other node fails. All are false for a node that is alone.
+    /// For each vnode, whether this node has it, or gets it when one other node fails. All are false for a node that is
+    /// alone.
     private var possibleVNodes: [Bool] {
         let cluster: ClusterState = control.state.cluster
         var vnodes: [Bool] = Array(repeating: false, count: cluster.vnodeCount)

@@ -8,8 +8,8 @@ struct MemberReport: Sendable {
     /// The node that was asked, or nil without a cluster.
     var node: NodeID?
     var answer: Result<NodeReport, CoordinationError>
-    /// How many microseconds the node's clock is ahead of this one's. The error is at most the time that the answer took.
-    /// nil if the node does not say.
+    /// How many microseconds the node's clock is ahead of this one's. The error is at most the time that the answer
+    /// took. nil if the node does not say.
     var clockAhead: Int64?
 
     static func byName(_ a: Self, _ b: Self) -> Bool { (a.node?.name.text ?? "") < (b.node?.name.text ?? "") }
@@ -27,7 +27,8 @@ extension ClusterActorSystem {
         }
     }
 
-    /// Waits for `reportLimit` in all. The call's own limit does not cover connecting, which takes seconds to fail with a frozen node.
+    /// Waits for `reportLimit` in all. The call's own limit does not cover connecting, which takes seconds to fail with
+    /// a frozen node.
     private func report(of node: NodeID) async -> MemberReport {
         let silence = CoordinationError(.timeout, "\(node): no answer within \(Self.reportLimit)")
         let latest: Mutex<MemberReport> = Mutex(MemberReport(node: node, answer: .failure(silence)))

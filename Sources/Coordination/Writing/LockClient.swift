@@ -388,7 +388,8 @@ package final class TableLock: Sendable {
                 return try await self.ask(
                     node, .holdPushes(holder: number, topics: topics))
             } catch {
-                // A node that does not answer is about to be removed. A ``RecordBasis`` protects the rows that it pushes.
+                // A node that does not answer is about to be removed. A ``RecordBasis`` protects the rows that it
+                // pushes.
                 return .no
             }
         }
