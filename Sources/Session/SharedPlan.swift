@@ -25,8 +25,8 @@ final class SharedPlan: Sendable {
     let program: QueryProgram?
     /// Whether the program gives the arguments of calls of `set_config`, which the session then makes.
     let configures: Bool
-    /// The session arguments as expressions, if all of them are literals or parameters. No program is needed to compute
-    /// them then.
+    /// The arguments of those calls of `set_config`, if all of them are literals or parameters. No program is needed to
+    /// compute them then.
     let plainSettingOperands: [Expression]?
     /// The answers about rights that the binder got, or nil if the plan was bound for a client that may do everything.
     private let answers: RightsAnswers.AnswerLog?

@@ -35,7 +35,7 @@ struct KeyPeriod {
         return first..<max(first, end.map { $0[partition] ?? 0 } ?? .max)
     }
 
-    /// The period, extended or cut to end with the last of its ``copies``.
+    /// The period, extended to include the last of its ``copies``.
     var withCopies: KeyPeriod {
         var period: KeyPeriod = self
         period.end?.merge(copies.ranges.compactMapValues { $0.last?.upperBound }, uniquingKeysWith: max)

@@ -12,7 +12,7 @@ struct NewTables: Job {
     private var looks: [RelationID: Inspection] = [:]
 
     private struct Inspection {
-        /// The list of tables that the inspection was based on.
+        /// The value of ``TableFamily/listPosition`` that the inspection was based on.
         let list: [UInt8]
         let options: [String: String]
         let problems: [String]
