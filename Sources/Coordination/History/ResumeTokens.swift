@@ -1,4 +1,5 @@
 internal import Actors
+internal import Binary
 internal import Dataflow
 package import Log
 
@@ -31,7 +32,7 @@ package struct ResumeTokens: Sendable {
     init(for view: Relation, like successor: RelationID? = nil, _ state: ControlState) {
         lineage = Lineage(of: [state.catalog[view.id] == nil ? successor ?? view.id : view.id], state)
         let created: [String] = lineage.topics.map { "\($0.createdTime)" }.sorted()
-        identity = "\(view.id.rawValue) \(view.sequence) \(created)".fnv1a(from: String.fnvBasis)
+        identity = FNV1a.hash64("\(view.id.rawValue) \(view.sequence) \(created)".utf8)
         partitions = [SystemTopic.clock] + lineage.topics.flatMap(\.partitions)
     }
 
@@ -63,7 +64,7 @@ package struct ResumeTokens: Sendable {
     private func hash(of frontier: Frontier) -> String {
         let own: Frontier = lineage.part(of: LogPosition(epoch: 0, frontier: frontier)).frontier
         // The sum does not depend on the order.
-        let sum: UInt64 = own.offsets.reduce(0) { $0 &+ "\($1.value) \($1.key)".fnv1a(from: identity) }
+        let sum: UInt64 = own.offsets.reduce(0) { $0 &+ FNV1a.hash64("\($1.value) \($1.key)".utf8, from: identity) }
         return "_" + String(sum, radix: 36)
     }
 
@@ -87,5 +88,7 @@ package struct ResumeTokens: Sendable {
     }
 
     /// With a sum that shows a token that is cut, or of another view. It is no secret.
-    private func signed(_ text: String) -> String { text + "." + String(text.fnv1a(from: identity), radix: 36) }
+    private func signed(_ text: String) -> String {
+        text + "." + String(FNV1a.hash64(text.utf8, from: identity), radix: 36)
+    }
 }

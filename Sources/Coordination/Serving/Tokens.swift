@@ -1,4 +1,5 @@
 internal import Actors
+internal import Binary
 internal import Dataflow
 package import Log
 internal import Synchronization
@@ -44,16 +45,12 @@ extension Frontier {
         return partition.topic.hasPrefix("#") ? Self.token(of: partition, end: end) : nil
     }
 
-    fileprivate static func token(of epoch: Epoch) -> String { "e" + hex(epoch.rawValue, digits: 16) }
+    fileprivate static func token(of epoch: Epoch) -> String { "e" + Hex.padded(epoch.rawValue, digits: 16) }
 
     /// `partition` has its topic's tag.
     static func token(of partition: TopicPartition, end: Int64) -> String {
-        "a" + partition.topic.dropFirst() + hex(Int64(partition.partition), digits: 4) + hex(end, digits: 16)
-    }
-
-    fileprivate static func hex(_ number: Int64, digits: Int) -> String {
-        let text = String(number, radix: 16)
-        return String(repeating: "0", count: max(0, digits - text.utf8.count)) + text
+        "a" + partition.topic.dropFirst() + Hex.padded(Int64(partition.partition), digits: 4)
+            + Hex.padded(end, digits: 16)
     }
 }
 
@@ -75,16 +72,9 @@ extension Serving {
 extension ControlState.Topic {
     /// Stands for the topic in tokens. A later topic of the same name has another one.
     var tag: String {
-        let hash: UInt64 = frontierName.fnv1a(from: String.fnvBasis ^ UInt64(truncatingIfNeeded: createdVersion) << 8)
-        return "#" + Frontier.hex(Int64(hash >> 1), digits: 16)
-    }
-}
-
-extension String {
-    package static let fnvBasis: UInt64 = 0xcbf2_9ce4_8422_2325
-
-    package func fnv1a(from start: UInt64) -> UInt64 {
-        utf8.reduce(start) { ($0 ^ UInt64($1)) &* 0x100_0000_01b3 }
+        let hash: UInt64 = FNV1a.hash64(
+            frontierName.utf8, from: FNV1a.offsetBasis ^ UInt64(truncatingIfNeeded: createdVersion) << 8)
+        return "#" + Hex.padded(Int64(hash >> 1), digits: 16)
     }
 }
 

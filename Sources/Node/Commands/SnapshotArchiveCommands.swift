@@ -27,25 +27,40 @@ extension SnapshotCommand {
         @OptionGroup var snapshot: SnapshotArgument
         @Argument(help: "A new file on this machine.") var file: String
 
+        private static func failure(_ failure: FileFailure) -> CommandFailure {
+            let verb: String =
+                switch failure.step {
+                case .open, .openFolder: "opened"
+                case .write: "written"
+                case .sync, .rename: "saved"
+                case .syncFolder: "synced"
+                }
+            return CommandFailure("\(failure.path) cannot be \(verb): \(failure.reason)")
+        }
+
         func run() async throws {
             guard access(file, F_OK) != 0 else { throw CommandFailure("\(file) exists already; name a new file") }
             guard file != "-" else { throw CommandFailure("a snapshot cannot go to standard output; name a file") }
             let part = file + ".part"
             unlink(part)
-            let target = try ArchiveFile(part, O_WRONLY | O_CREAT | O_EXCL)
+            let target = try DurableFile<CommandFailure>(part, .new(mode: 0o600), failure: Self.failure)
+            let progress = TransferProgress()
             defer { unlink(part) }
             let path = "/admin/v1/snapshots/\(snapshot.epoch)/export"
             let bytes = try await flags.client.exchange("GET", path, timeout: timeout) { response in
                 guard response.status == .ok, let bytes = response.headers["content-length"].first.flatMap({ Int($0) })
                 else { throw CommandFailure(answer: try await NodeClient.Answer(response).body) }
                 do {
-                    for try await chunk in response.body { try target.write(chunk, of: bytes) }
+                    for try await chunk in response.body {
+                        try target.write(Array(chunk.readableBytesView)[...])
+                        progress.add(chunk.readableBytes, of: bytes)
+                    }
                 } catch  where !(error is CommandFailure) {
                     throw CommandFailure("the node's answer broke off (\(RequestFailure.reason(error))); export again")
                 }
                 return bytes
             }
-            try target.finish(as: file)
+            try target.publish(as: file)
             if flags.json {
                 return print(json: ["epoch": JSON(snapshot.epoch), "file": JSON(file), "bytes": JSON(bytes)])
             }
@@ -84,7 +99,7 @@ extension SnapshotCommand {
 
         func run() async throws {
             try plugins.load()
-            let source = try ArchiveFile(file, O_RDONLY)
+            let source = try ArchiveFile(file)
             let outcome = try await offline ? store(source) : send(source)
             if flags.json {
                 return print(json: ["epoch": JSON(outcome.epoch), "lost": .array(outcome.lost.map { JSON($0) })])
@@ -150,17 +165,17 @@ extension SnapshotCommand {
     }
 }
 
-/// An operator's file. While it is read or written, standard error gets the progress every few seconds.
+/// Reads an exported snapshot in parts, and reports the progress on standard error.
 final class ArchiveFile: Sendable {
     private let path: String
     private let descriptor: Int32
-    /// When it was opened. Negative for a pipe.
+    /// The size of the file when it was opened. It is negative for a pipe.
     private let size: Int
-    private let progress = Mutexed((bytes: 0, told: ContinuousClock.now))
+    private let progress = TransferProgress()
 
-    init(_ path: String, _ mode: Int32) throws {
+    init(_ path: String) throws {
         self.path = path
-        descriptor = open(path, mode | O_CLOEXEC, 0o600)
+        descriptor = open(path, O_RDONLY | O_CLOEXEC)
         size = descriptor < 0 ? 0 : lseek(descriptor, 0, SEEK_END)
         guard descriptor >= 0 else { throw failure("opened") }
         lseek(descriptor, 0, SEEK_SET)
@@ -178,28 +193,16 @@ final class ArchiveFile: Sendable {
         var bytes = [UInt8](repeating: 0, count: 1 << 20)
         let count = Glibc.read(descriptor, &bytes, 1 << 20)
         guard count >= 0 else { throw failure("read") }
-        tell(count, of: size)
+        progress.add(count, of: size)
         return count == 0 ? nil : Array(bytes[..<count])
     }
+}
 
-    func write(_ chunk: ByteBuffer, of total: Int) throws {
-        var rest = chunk
-        while rest.readableBytes > 0 {
-            let count = rest.withUnsafeReadableBytes { Glibc.write(descriptor, $0.baseAddress, $0.count) }
-            guard count > 0 else { throw failure("written") }
-            rest.moveReaderIndex(forwardBy: count)
-        }
-        tell(chunk.readableBytes, of: total)
-    }
+/// Counts the bytes of an export or an import, and prints the count on standard error every few seconds.
+private final class TransferProgress: Sendable {
+    private let progress = Mutexed((bytes: 0, told: ContinuousClock.now))
 
-    /// Gives the file its name, once it is on the disk.
-    func finish(as name: String) throws {
-        guard fsync(descriptor) == 0, rename(path, name) == 0 else { throw failure("saved") }
-        let folder = try ArchiveFile(URL(fileURLWithPath: name).deletingLastPathComponent().path, O_RDONLY)
-        guard fsync(folder.descriptor) == 0 else { throw folder.failure("synced") }
-    }
-
-    private func tell(_ count: Int, of total: Int) {
+    func add(_ count: Int, of total: Int) {
         progress.with { progress in
             progress.bytes += count
             guard ContinuousClock.now - progress.told > .seconds(2) else { return }

@@ -99,7 +99,7 @@ extension SnapshotCommand {
         }
 
         private func unpack(into store: SnapshotStore) async throws -> SnapshotStore {
-            let file = try ArchiveFile(source, O_RDONLY)
+            let file = try ArchiveFile(source)
             let cut = CommandFailure("\(source) is not a whole export; use another copy")
             var (head, parts): ([UInt8], (label: [UInt8], rest: [UInt8])?) = ([], nil)
             while parts == nil, let bytes = try file.read() {

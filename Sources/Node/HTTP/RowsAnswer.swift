@@ -1,3 +1,4 @@
+internal import Binary
 internal import Commands
 internal import Coordination
 internal import Dataflow
@@ -156,7 +157,7 @@ struct RowsAnswer: Sendable {
         if name.utf8.allSatisfy(isPlain) { return name }
         return name.utf8.map { byte in
             isPlain(byte)
-                ? String(UnicodeScalar(byte)) : "%" + (byte < 16 ? "0" : "") + String(byte, radix: 16).uppercased()
+                ? String(UnicodeScalar(byte)) : "%" + Hex.padded(byte, digits: 2).uppercased()
         }.joined()
     }
 }

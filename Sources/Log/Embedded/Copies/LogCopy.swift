@@ -8,8 +8,6 @@ package final class LogCopy {
     static let ownPrefix = "_dataprism."
 
     package let directory: String
-    /// The size of the records, once they are published.
-    package private(set) var bytes: Int64 = 0
     private let connection: SQLiteConnection
     private var partial: String { directory + "/log.partial" }
 
@@ -74,9 +72,6 @@ package final class LogCopy {
         try connection.run(
             "DELETE FROM answers WHERE id < ? OR topic NOT IN (SELECT id FROM topics)",
             [.integer(cut.spans.first(where: \.isAnswers)?.first ?? 0)])
-        try connection.run("SELECT coalesce(sum(size), 0) FROM batches") { row throws(LogError) in
-            bytes = row.integer(0)
-        }
         try connection.execute("COMMIT")
         connection.close()
         let file = try DurableFile<LogError>(partial, .written) { failure in
