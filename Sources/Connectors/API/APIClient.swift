@@ -23,7 +23,7 @@ final class APIClient {
     /// Between two requests, in microseconds.
     private let spacing: Int64
     private var next: Int64
-    var token: (text: String, until: Int64)?
+    var token: OAuthClient.Token?
 
     private static let triesMax: Int = 10
 
@@ -68,46 +68,38 @@ final class APIClient {
             headers.replaceOrAdd(name: "Authorization", value: Self.basic(user, try secret("password") ?? ""))
         }
         guard let url: URL = options.text("oauth_url").flatMap({ URL(string: $0) }) else { return headers }
-        if token?.until ?? 0 < WallClock.microseconds { token = try await newToken(url) }
+        if token?.isFresh != true { token = try await newToken(url) }
         headers.replaceOrAdd(name: "Authorization", value: "Bearer " + (token?.text ?? ""))
         return headers
     }
 
-    /// Servers take the client's secret either as a basic log-in or in the form.
-    private func newToken(_ url: URL) async throws(ConnectorError) -> (text: String, until: Int64) {
-        let id: String = PercentEncoding.encode(options.text("oauth_client_id") ?? "")
-        let key: String = PercentEncoding.encode(try secret("oauth_client_secret") ?? "")
-        let form: String =
-            "grant_type=client_credentials"
-            + (options.text("oauth_scope").map { "&scope=" + PercentEncoding.encode($0) } ?? "")
+    private func newToken(_ url: URL) async throws(ConnectorError) -> OAuthClient.Token {
+        let client = OAuthClient(
+            id: options.text("oauth_client_id") ?? "", secret: try secret("oauth_client_secret") ?? "",
+            scope: options.text("oauth_scope"))
         var status: UInt = 0
-        for isBasic in [true, false] {
-            var headers: HTTPHeaders = ["Content-Type": "application/x-www-form-urlencoded"]
-            if isBasic { headers.add(name: "Authorization", value: Self.basic(id, key)) }
-            let answer: Answer = try await whole(
-                url, try await send(url, headers, form: isBasic ? form : "\(form)&client_id=\(id)&client_secret=\(key)")
-            )
+        let granted: OAuthClient.Token? = try await client.requestToken(placements: [.header, .form]) {
+            (headers, form) async throws(ConnectorError) -> [UInt8]? in
+            let answer: Answer = try await whole(url, try await send(url, headers, form: form))
             status = answer.status
-            guard status == 200, let text: String = JSONPath.text("access_token", in: answer.body) else { continue }
-            let seconds: Int64 = min(max(JSONPath.integer("expires_in", in: answer.body) ?? 3600, 0), 86_400)
-            return (text, WallClock.microseconds + seconds * 900_000)
+            return status == 200 ? answer.body : nil
         }
+        if let granted { return granted }
         throw ConnectorError(
             "\(Self.shown(url)) gives no OAuth token: it answers \(status). Check the client's id and secret")
     }
 
     private var timeout: Int64 { min(options.text("timeout").flatMap(OptionType.microseconds) ?? 30_000_000, 1 << 40) }
 
-    private static func host(of url: URL) throws(ConnectorError) -> String {
-        guard let host: String = url.host?.trimmingCharacters(in: CharacterSet(charactersIn: "[]")),
-            ["http", "https"].contains(url.scheme?.lowercased())
-        else { throw ConnectorError("\(shown(url)) is no HTTP address") }
-        return host
+    private static func endpoint(of url: URL) throws(ConnectorError) -> HTTPEndpoint {
+        guard url.host != nil, ["http", "https"].contains(url.scheme?.lowercased()) else {
+            throw ConnectorError("\(shown(url)) is no HTTP address")
+        }
+        return try HTTPEndpoint(url.absoluteString)
     }
 
     func addresses(of url: URL) async throws(ConnectorError) -> [String] {
-        try await outbound.addresses(
-            of: try Self.host(of: url), port: url.port ?? (url.scheme?.lowercased() == "https" ? 443 : 80))
+        try await outbound.addresses(of: try Self.endpoint(of: url))
     }
 
     /// With `known` addresses, the request goes out once at most. Its error `isMissing` if it has not.
@@ -115,27 +107,19 @@ final class APIClient {
         async throws(ConnectorError)
         -> HTTPClientResponse
     {
-        let host: String = try Self.host(of: url)
+        let endpoint: HTTPEndpoint = try Self.endpoint(of: url)
         var request: HTTPClientRequest = HTTPClientRequest(url: url.absoluteString)
         request.headers = headers
         if !headers.contains(name: "User-Agent") { request.headers.add(name: "User-Agent", value: "dataprism") }
         if let form { (request.method, request.body) = (.POST, .bytes(ByteBuffer(string: form))) }
-        var failure: String = ""
-        var isUnsent: Bool = true
         let all: [String] = if let known { known } else { try await addresses(of: url) }
-        for address in all where isUnsent || known == nil {
-            do {
-                return try await PostClients.shared.client(for: host, at: address).execute(
-                    request, timeout: .microseconds(timeout))
-            } catch {
-                // That error would show the secret.
-                let isOfHeader: Bool = "\(error)".contains("invalidHeaderField")
-                isUnsent = isOfHeader || !RequestFailure.mayHaveArrived(error)
-                failure =
-                    isOfHeader ? "a header has a character that HTTP does not allow" : RequestFailure.reason(error)
-            }
+        do {
+            return try await endpoint.send(request, to: all, timeout: .microseconds(timeout), atMostOnce: known != nil)
+            { $0 }
+        } catch {
+            throw ConnectorError(
+                "cannot ask \(Self.shown(url)): \(error.reason)", isMissing: known != nil && !error.mayHaveArrived)
         }
-        throw ConnectorError("cannot ask \(Self.shown(url)): \(failure)", isMissing: known != nil && isUnsent)
     }
 
     /// The parts of a body. It fails if nothing comes for the timeout, or if `isWhole` and the end does not come by then.

@@ -30,7 +30,7 @@ final class ServiceClient: Sendable {
     private struct Access: Sendable {
         let headers: HTTPHeaders
         let addresses: [String]
-        let token: (text: String, until: Int64)?
+        let token: OAuthClient.Token?
     }
 
     private typealias Lookup = Task<Result<Access, ConnectorError>, Never>

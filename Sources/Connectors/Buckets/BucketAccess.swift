@@ -61,7 +61,7 @@ struct BucketAccess: Sendable {
         let location: S3Location = try S3Location(
             address, environment: ["AWS_ENDPOINT_URL": endpoint ?? "", "AWS_REGION": options.text("region") ?? ""],
             key: key ?? AWSCredentials.Key(id: id ?? "", secret: secret))
-        return S3Bucket(location, client: try await outbound.clients(for: location.server).first)
+        return S3Bucket(location, client: try await outbound.client(for: location.server))
     }
 
     /// An error of the bucket, with what to do if the statement has no key.

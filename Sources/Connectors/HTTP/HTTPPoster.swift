@@ -21,27 +21,21 @@ package struct HTTPPoster: Poster {
     package func post(
         _ body: [UInt8], to url: String, headers: [(name: String, value: String)]
     ) async throws(ConnectorError) -> PostAnswer {
-        guard let parts = URL(string: url), let named = parts.host else { throw ConnectorError("\(url) is no address") }
-        let host = named.trimmingCharacters(in: CharacterSet(charactersIn: "[]"))
-        let port = parts.port ?? (parts.scheme?.lowercased() == "https" ? 443 : 80)
+        let endpoint = try HTTPEndpoint(url)
         var request = HTTPClientRequest(url: url)
         request.method = .POST
         for (name, value) in headers { request.headers.add(name: name, value: value) }
         request.body = .bytes(ByteBuffer(bytes: body))
-        var failure = "\(host) has no address"
-        for address in try await addresses(of: host, port: port) {
-            do {
-                let client = await PostClients.shared.client(for: host, at: address)
-                let response = try await client.execute(request, timeout: Self.answerLimit)
-                return PostAnswer(
+        let allowed: [String] = try await addresses(of: endpoint.host, port: endpoint.port)
+        do {
+            return try await endpoint.send(request, to: allowed, timeout: Self.answerLimit) { response in
+                PostAnswer(
                     status: Int(response.status.code), text: await Self.beginning(of: response.body),
                     retryAfter: response.headers.first(name: "Retry-After"))
-            } catch {
-                // A server may listen at another one of its addresses.
-                failure = RequestFailure.reason(error)
             }
+        } catch {
+            throw ConnectorError("cannot post to \(url): \(error.reason)")
         }
-        throw ConnectorError("cannot post to \(url): \(failure)")
     }
 
     /// As much of a body as comes in time. Reading all of it lets the connection be used again.
@@ -76,10 +70,10 @@ package struct HTTPPoster: Poster {
         }
     }
 
-    /// Those of a host that may be posted to; nil stands for all that it has.
-    private func addresses(of host: String, port: Int) async throws(ConnectorError) -> [String?] {
+    /// Returns the host's addresses that sinks may post to. A host that the operator has named is returned as it is.
+    private func addresses(of host: String, port: Int) async throws(ConnectorError) -> [String] {
         switch targets.isNamed(host, port: port) {
-        case true: return [nil]
+        case true: return [host]
         case nil:
             throw ConnectorError("sinks may not post to \(host):\(port): start the node with --post-to \(host), too")
         default: break
@@ -144,19 +138,19 @@ struct HostAddress: Sendable, Equatable {
 actor PostClients {
     static let shared = PostClients()
 
-    private var clients: [(host: String, address: String?, client: HTTPClient)] = []
+    private var clients: [(host: String, address: String, client: HTTPClient)] = []
 
     /// The oldest goes when there are more.
     private static let clientsMax = 32
 
-    func client(for host: String, at address: String?) async -> HTTPClient {
+    func client(for host: String, at address: String) async -> HTTPClient {
         if let known = clients.first(where: { $0.host == host && $0.address == address }) { return known.client }
         // Elsewhere is not where the sink was told to post.
         var configuration = HTTPClient.Configuration(
             redirectConfiguration: .disallow, timeout: .init(connect: .seconds(5)))
         // Its users have limits of their own.
         configuration.connectionPool.concurrentHTTP1ConnectionsPerHostSoftLimit = 4_096
-        if let address, address != host { configuration.dnsOverride = [host: address] }
+        if address != host { configuration.dnsOverride = [host: address] }
         if let path: String = ProcessInfo.processInfo.environment["SSL_CERT_FILE"], access(path, R_OK) == 0 {
             var tls: TLSConfiguration = .makeClientConfiguration()
             tls.additionalTrustRoots = [.file(path)]

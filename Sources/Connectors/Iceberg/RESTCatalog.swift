@@ -14,7 +14,7 @@ final class RESTCatalog: IcebergCatalog {
     /// The URL of its namespaces, once the server has told it.
     private var root: String?
     /// What the client's secret was exchanged for.
-    private var token: String?
+    private var token: OAuthClient.Token?
     /// What the server has said of the table's bucket.
     private var vended: [String: String] = [:]
     private var store: (any FileStore)?
@@ -123,16 +123,20 @@ final class RESTCatalog: IcebergCatalog {
 
     private func ask(_ address: String, _ body: JSONTree? = nil) async throws -> JSONTree {
         let given: String? = try access.options.text("token").map(access.outbound.secrets.value)
-        if token == nil,
+        if token?.isFresh != true,
             let secret: String = try access.options.text("client_secret").map(access.outbound.secrets.value)
         {
-            var form: [String: String] = ["grant_type": "client_credentials", "client_secret": secret]
-            for name in ["client_id", "scope"] { form[name] = access.options.text(name) }
-            token = try await send(
-                access.options.text("token_url") ?? url + "oauth/tokens", S3Location.query(form),
-                as: "x-www-form-urlencoded", token: nil)["access_token"].string
+            let client = OAuthClient(
+                id: access.options.text("client_id"), secret: secret, scope: access.options.text("scope"))
+            let tokenURL: String = access.options.text("token_url") ?? url + "oauth/tokens"
+            token = try await client.requestToken(placements: [.form]) { (headers, form) async throws -> [UInt8]? in
+                try await send(tokenURL, headers, form)
+            }
         }
-        return try await send(address, body?.json, as: "json", token: token ?? given)
+        var headers: HTTPHeaders = body == nil ? [:] : ["Content-Type": "application/json"]
+        if let bearer: String = token?.text ?? given { headers.add(name: "Authorization", value: "Bearer " + bearer) }
+        let bytes: [UInt8] = try await send(address, headers, body?.json)
+        return try LakeError.naming("the answer of \(address)") { try JSONTree(parsing: bytes) }
     }
 
     private func signature(of address: String, _ body: String?, for service: String) async throws -> [(String, String)]
@@ -159,41 +163,38 @@ final class RESTCatalog: IcebergCatalog {
         }
     }
 
-    private func send(_ address: String, _ body: String?, as type: String, token: String?) async throws -> JSONTree {
+    /// Returns the body of a successful answer, and throws for any other. A request with a body is a POST.
+    private func send(_ address: String, _ headers: HTTPHeaders, _ body: String?) async throws -> [UInt8] {
         var request: HTTPClientRequest = HTTPClientRequest(url: address)
+        request.headers = headers
         if let body {
-            (request.method, request.headers, request.body) = (
-                .POST, ["Content-Type": "application/" + type], .bytes(ByteBuffer(string: body))
-            )
+            request.method = .POST
+            request.body = .bytes(ByteBuffer(string: body))
         }
-        if let token { request.headers.add(name: "Authorization", value: "Bearer " + token) }
         if access.takesVendedKey {
             request.headers.add(name: "X-Iceberg-Access-Delegation", value: "vended-credentials")
         }
         if let service: String = access.options.text("signing_name") {
             request.headers.add(contentsOf: try await signature(of: address, body, for: service))
         }
-        var reason: String = ""
-        for client in try await access.outbound.clients(for: address) {
-            let (status, bytes): (UInt, [UInt8])
-            do {
-                let response: HTTPClientResponse = try await client.execute(request, timeout: .seconds(60))
-                (status, bytes) = (
-                    response.status.code,
-                    try await response.body.collect(upTo: Self.answerBytesMax).withUnsafeReadableBytes { Array($0) }
-                )
-            } catch {
-                reason = RequestFailure.reason(error)
-                continue
+        let endpoint = try HTTPEndpoint(address)
+        let addresses: [String] = try await access.outbound.addresses(of: endpoint)
+        var status: UInt = 0
+        let bytes: [UInt8]
+        do {
+            bytes = try await endpoint.send(request, to: addresses, timeout: .seconds(60)) { response in
+                status = response.status.code
+                return Array(try await response.body.collect(upTo: Self.answerBytesMax).readableBytesView)
             }
-            if status < 300 { return try LakeError.naming("the answer of \(address)") { try JSONTree(parsing: bytes) } }
-            if status == 401 || status == 419 { self.token = nil }
-            let message: String =
-                JSONPath.text("error.message", in: bytes) ?? String(decoding: bytes.prefix(300), as: UTF8.self)
-            throw LakeError(
-                status == 404 ? .missing : status == 409 ? .conflict : .passing,
-                "\(address) answers \(status): \(message.prefix(300))")
+        } catch {
+            throw LakeError(.passing, "\(address): \(error.reason)")
         }
-        throw LakeError(.passing, "\(address): \(reason)")
+        if status < 300 { return bytes }
+        if status == 401 || status == 419 { token = nil }
+        let message: String =
+            JSONPath.text("error.message", in: bytes) ?? String(decoding: bytes.prefix(300), as: UTF8.self)
+        throw LakeError(
+            status == 404 ? .missing : status == 409 ? .conflict : .passing,
+            "\(address) answers \(status): \(message.prefix(300))")
     }
 }

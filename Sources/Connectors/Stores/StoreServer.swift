@@ -63,13 +63,14 @@ struct StoreServer: Sendable {
         if let user: String = options.text("user") ?? password.map({ _ in "default" }) {
             request.headers.add(name: "Authorization", value: APIClient.basic(user, password ?? ""))
         }
-        var (response, reason): (HTTPClientResponse?, String) = (nil, "")
-        for client in try await outbound.clients(for: url) where response == nil {
-            do { response = try await client.execute(request, timeout: TimeAmount(Self.timeout)) } catch {
-                reason = RequestFailure.reason(error)
-            }
+        let endpoint = try HTTPEndpoint(url)
+        let addresses: [String] = try await outbound.addresses(of: endpoint)
+        let response: HTTPClientResponse
+        do {
+            response = try await endpoint.send(request, to: addresses, timeout: TimeAmount(Self.timeout)) { $0 }
+        } catch {
+            throw failure(error.reason)
         }
-        guard let response else { throw failure(reason) }
         do { return try await Self.read(response, take) } catch { throw failure(RequestFailure.reason(error)) }
     }
 

@@ -172,54 +172,42 @@ struct SchemaRegistry: Sendable {
         if let user {
             request.setBasicAuth(username: user, password: try password.map(outbound.secrets.value) ?? "")
         }
-        var problem: String = "it has no address"
         var status: UInt?
-        for client in try await outbound.clients(for: url) {
-            do {
-                if let body {
-                    request.method = .POST
-                    request.headers.replaceOrAdd(name: "Content-Type", value: "application/vnd.schemaregistry.v1+json")
-                    request.body = .bytes(ByteBuffer(bytes: try JSONEncoder().encode(body)))
-                }
-                let response: HTTPClientResponse = try await client.execute(request, timeout: .seconds(15))
-                status = response.status.code
-                problem = "it answers \(response.status.code)"
-                let text: Data = Data(try await response.body.collect(upTo: Self.answerBytesMax).readableBytesView)
-                let decoder: JSONDecoder = JSONDecoder()
-                decoder.keyDecodingStrategy = .convertFromSnakeCase
-                let answer: Answer = try decoder.decode(Answer.self, from: text)
-                if response.status == .ok { return answer }
-                if (40401...40403).contains(answer.errorCode ?? 0) { return nil }
-                problem += ": \((answer.message ?? "").prefix(500))"
-                break
-            } catch is DecodingError {
-                problem += ", and not as a schema registry does"
-                break
-            } catch {
-                problem = RequestFailure.reason(error)
+        func failure(_ problem: String) -> ConnectorError {
+            var failure = ConnectorError("cannot use the schema registry \(url) for \(path): \(problem)")
+            failure.status = status
+            return failure
+        }
+        if let body {
+            request.method = .POST
+            request.headers.replaceOrAdd(name: "Content-Type", value: "application/vnd.schemaregistry.v1+json")
+            do { request.body = .bytes(ByteBuffer(bytes: try JSONEncoder().encode(body))) } catch {
+                throw failure("\(error)")
             }
         }
-        var failure = ConnectorError("cannot use the schema registry \(url) for \(path): \(problem)")
-        failure.status = status
-        throw failure
+        let endpoint = try HTTPEndpoint(url)
+        let addresses: [String] = try await outbound.addresses(of: endpoint)
+        let text: Data
+        do {
+            text = try await endpoint.send(request, to: addresses, timeout: .seconds(15)) { response in
+                status = response.status.code
+                return Data(try await response.body.collect(upTo: Self.answerBytesMax).readableBytesView)
+            }
+        } catch {
+            throw failure(error.reason)
+        }
+        let decoder: JSONDecoder = JSONDecoder()
+        decoder.keyDecodingStrategy = .convertFromSnakeCase
+        let answer: Answer
+        do { answer = try decoder.decode(Answer.self, from: text) } catch {
+            throw failure("it answers \(status ?? 0), and not as a schema registry does")
+        }
+        if status == 200 { return answer }
+        if (40401...40403).contains(answer.errorCode ?? 0) { return nil }
+        throw failure("it answers \(status ?? 0): \((answer.message ?? "").prefix(500))")
     }
 
     private static func escaped(_ subject: String) -> String {
         subject.addingPercentEncoding(withAllowedCharacters: .alphanumerics.union(["-", "_", "."])) ?? subject
-    }
-}
-
-extension OutboundAccess {
-    /// One client for each address that the URL's host has and that may be used.
-    func clients(for url: String) async throws(ConnectorError) -> [HTTPClient] {
-        guard let parts: URL = URL(string: url), let named: String = parts.host else {
-            throw ConnectorError("\(url) is no address")
-        }
-        let host: String = named.trimmingCharacters(in: ["[", "]"])
-        var clients: [HTTPClient] = []
-        for address in try await addresses(of: host, port: parts.port ?? (parts.scheme == "https" ? 443 : 80)) {
-            clients.append(await PostClients.shared.client(for: host, at: address))
-        }
-        return clients
     }
 }
