@@ -100,6 +100,7 @@ let shims: [Target] = [
     library("CRdkafka", apt: "librdkafka-dev"),
     library("CSnappy", apt: "libsnappy-dev"),
     library("CSQLite", apt: "libsqlite3-dev", pkgConfig: "sqlite3"),
+    library("CUchardet", apt: "libuchardet-dev"),
     library("CUTF8Proc", apt: "libutf8proc-dev"),
     library("CXXHash", apt: "libxxhash-dev", pkgConfig: "libxxhash"),
     library("CZlib", apt: "zlib1g-dev", pkgConfig: "zlib"),
@@ -153,7 +154,7 @@ let actors: [Module] = [
         name: "Connectors", on: ["Actors", "Cluster"],
         c: [
             "CCrypto", "CZstd", "CZlib", "CPQ", "CMariaDB", "CRabbitMQ", "CMosquitto", "CNats", "CHiredis", "CSnappy",
-            "CProtobuf", "CParquet", "CXXHash",
+            "CProtobuf", "CParquet", "CXXHash", "CUchardet",
         ], packages: httpClient + logging + nio + tls),
     Module(name: "Plugins", on: ["Connectors"], c: ["CPlugin", "CPluginHost"], settings: unchecked),
 ]
