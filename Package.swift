@@ -88,6 +88,7 @@ let pins: [Target.Dependency] = indirect.map {
 /// C libraries, and our own C code. They are in Sources/C.
 let shims: [Target] = [
     library("CCrypto", apt: "libssl-dev", pkgConfig: "libcrypto"),
+    library("CExpat", apt: "libexpat1-dev"),
     library("CHiredis", apt: "libhiredis-dev"),
     library("CMariaDB", apt: "libmariadb-dev", pkgConfig: "libmariadb"),
     library("CMosquitto", apt: "libmosquitto-dev"),
@@ -154,7 +155,7 @@ let actors: [Module] = [
         name: "Connectors", on: ["Actors", "Cluster"],
         c: [
             "CCrypto", "CZstd", "CZlib", "CPQ", "CMariaDB", "CRabbitMQ", "CMosquitto", "CNats", "CHiredis", "CSnappy",
-            "CProtobuf", "CParquet", "CXXHash", "CUchardet",
+            "CProtobuf", "CParquet", "CXXHash", "CUchardet", "CExpat",
         ], packages: httpClient + logging + nio + tls),
     Module(name: "Plugins", on: ["Connectors"], c: ["CPlugin", "CPluginHost"], settings: unchecked),
 ]

@@ -1,5 +1,6 @@
 package import Actors
 internal import AsyncHTTPClient
+internal import Binary
 internal import Foundation
 internal import NIOCore
 internal import NIOHTTP1
@@ -123,7 +124,8 @@ package struct S3Bucket: SnapshotBucket {
     /// - Parameter isDeep: whether it lists what is in folders, instead of these.
     /// - Parameter take: gets each page, and says whether it had anything new.
     func list(prefix start: String, isDeep: Bool, _ take: ([Object]) -> Bool) async throws(SnapshotError) {
-        var query = ["list-type": "2", "prefix": prefix + start]
+        // A key may have control characters, which XML cannot hold. So the server is asked to percent-encode the keys.
+        var query = ["list-type": "2", "encoding-type": "url", "prefix": prefix + start]
         if !isDeep { query["delimiter"] = "/" }
         var (tokens, idlePages): (Set<String>, Int) = ([], 0)
         func failure(_ problem: String) -> SnapshotError {
@@ -134,8 +136,16 @@ package struct S3Bucket: SnapshotBucket {
                 throw failure("is no list")
             }
             var objects: [Object] = []
+            let isEncoded: Bool = page["EncodingType"] == "url"
             for entry in page.children {
-                guard let key = entry["Key"] ?? entry["Prefix"], key.utf8.starts(with: prefix.utf8) else { continue }
+                guard var key: String = entry["Key"] ?? entry["Prefix"] else { continue }
+                if isEncoded {
+                    guard let decoded: String = PercentEncoding.decode(key.replacing("+", with: " ")[...]) else {
+                        throw failure("has a name that cannot be decoded, \"\(key)\"")
+                    }
+                    key = decoded
+                }
+                guard key.utf8.starts(with: prefix.utf8) else { continue }
                 objects.append(
                     Object(
                         name: String(decoding: key.utf8.dropFirst(prefix.utf8.count), as: UTF8.self),

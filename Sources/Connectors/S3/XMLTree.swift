@@ -1,3 +1,5 @@
+internal import CExpat
+
 /// An element of an XML answer, without its attributes and the prefixes of names.
 struct XMLTree: Equatable {
     var name: String
@@ -13,81 +15,63 @@ struct XMLTree: Equatable {
 
     func child(_ name: String) -> XMLTree? { children.first { $0.name == name } }
 
-    /// The root of a document. nil if it is none, or is cut.
+    /// Parses a document with expat, and returns its root. Returns nil if the document is malformed or cut off.
+    ///
+    /// A document type is refused, so a server cannot define entities that expand to a huge text.
     static func root(of bytes: some Sequence<UInt8>) -> XMLTree? {
-        var rest = Array(bytes)[...]
-        var open: [XMLTree] = []
-        /// Takes what is between two marks, if the first comes next.
-        func take(_ start: String, _ end: String) -> ArraySlice<UInt8>? {
-            guard rest.starts(with: start.utf8) else { return nil }
-            let inner = rest.dropFirst(start.utf8.count)
-            guard let found = inner.indices.first(where: { inner[$0...].starts(with: end.utf8) }) else {
-                rest = []
-                return []
-            }
-            rest = inner[(found + end.utf8.count)...]
-            return inner[..<found]
+        // S3 sends white space to keep a slow request alive, but XML allows none before its declaration.
+        let document: [CChar] = Array(bytes).drop { $0 <= 0x20 }.map { CChar(truncatingIfNeeded: $0) }
+        guard let length = Int32(exactly: document.count), let parser: XML_Parser = XML_ParserCreate(nil) else {
+            return nil
         }
-        while !rest.isEmpty, open.count <= depthMax {
-            var text: String?
-            if let data = take("<![CDATA[", "]]>") {
-                text = String(decoding: data, as: UTF8.self)
-            } else if take("<!--", "-->") ?? take("<?", "?>") ?? take("<!", ">") != nil {
-                continue
-            } else if let tag = takeTag(&rest) {
-                let isEnd = tag.first == UInt8(ascii: "/")
-                let full = tag.dropFirst(isEnd ? 1 : 0).prefix { $0 > 0x20 && $0 != UInt8(ascii: "/") }
-                let name = String(decoding: full.split(separator: UInt8(ascii: ":")).last ?? [], as: UTF8.self)
-                if !isEnd { open.append(XMLTree(name: name)) }
-                guard isEnd || tag.last == UInt8(ascii: "/") else { continue }
-                guard let element = open.popLast(), element.name == name else { return nil }
-                if open.isEmpty { return element }
-                open[open.count - 1].children.append(element)
-            } else {
-                let characters = rest.prefix { $0 != UInt8(ascii: "<") }
-                guard !characters.isEmpty else { return nil }
-                rest = rest.dropFirst(characters.count)
-                text = decoded(characters)
-            }
-            if let text, !open.isEmpty { open[open.count - 1].text += text }
+        defer { XML_ParserFree(parser) }
+        let builder = Builder(parser)
+        XML_SetUserData(parser, Unmanaged.passUnretained(builder).toOpaque())
+        XML_SetStartElementHandler(parser) { context, name, _ in
+            if let name { Builder.from(context)?.startElement(String(cString: name)) }
         }
-        return nil
+        XML_SetEndElementHandler(parser) { context, _ in Builder.from(context)?.endElement() }
+        XML_SetCharacterDataHandler(parser) { context, characters, count in
+            Builder.from(context)?.addText(UnsafeRawBufferPointer(start: characters, count: Int(count)))
+        }
+        XML_SetStartDoctypeDeclHandler(parser) { context, _, _, _, _ in Builder.from(context)?.refuse() }
+        // The builder has a root only if all was well up to the root's end. What follows the root does not matter.
+        _ = XML_Parse(parser, document, length, 1)
+        return builder.root
     }
 
-    /// Takes what is between `<` and `>`, if a tag comes next. An attribute's value may have a `>`.
-    private static func takeTag(_ rest: inout ArraySlice<UInt8>) -> ArraySlice<UInt8>? {
-        guard rest.first == UInt8(ascii: "<") else { return nil }
-        var quote: UInt8?
-        for (index, byte) in zip(rest.indices, rest) {
-            if quote == nil, byte == UInt8(ascii: ">") {
-                defer { rest = rest[(index + 1)...] }
-                return rest[..<index].dropFirst()
-            }
-            if byte == quote { quote = nil } else if quote == nil, "\"'".utf8.contains(byte) { quote = byte }
-        }
-        return nil
-    }
+    /// Builds the tree from expat's callbacks.
+    private final class Builder {
+        private let parser: XML_Parser
+        /// The elements that have begun and not yet ended, the outermost first.
+        private var open: [XMLTree] = []
+        private(set) var root: XMLTree?
 
-    private static func decoded(_ characters: ArraySlice<UInt8>) -> String {
-        let parts = characters.split(separator: UInt8(ascii: "&"), omittingEmptySubsequences: false)
-        var bytes = Array(parts[0])
-        for part in parts.dropFirst() {
-            if let end = part.firstIndex(of: UInt8(ascii: ";")),
-                let character = character(String(decoding: part[..<end], as: UTF8.self))
-            {
-                bytes += Array(character.utf8) + part[(end + 1)...]
-            } else {
-                bytes += [UInt8(ascii: "&")] + part
-            }
-        }
-        return String(decoding: bytes, as: UTF8.self)
-    }
+        init(_ parser: XML_Parser) { self.parser = parser }
 
-    /// What `&name;` stands for.
-    private static func character(_ name: String) -> String? {
-        guard name.first == "#" else { return ["amp": "&", "apos": "'", "quot": "\"", "lt": "<", "gt": ">"][name] }
-        let number: UInt32? = name.hasPrefix("#x") ? UInt32(name.dropFirst(2), radix: 16) : UInt32(name.dropFirst())
-        return number.flatMap(Unicode.Scalar.init).map(String.init)
+        static func from(_ context: UnsafeMutableRawPointer?) -> Builder? {
+            // SAFETY: `root(of:)` sets the context to a builder, and holds that builder until the parser has finished.
+            context.map { Unmanaged<Builder>.fromOpaque($0).takeUnretainedValue() }
+        }
+
+        func startElement(_ name: String) {
+            guard open.count < XMLTree.depthMax else { return refuse() }
+            open.append(XMLTree(name: String(name.split(separator: ":").last ?? "")))
+        }
+
+        func endElement() {
+            guard let element: XMLTree = open.popLast() else { return }
+            if open.isEmpty { root = element } else { open[open.count - 1].children.append(element) }
+        }
+
+        func addText(_ characters: UnsafeRawBufferPointer) {
+            if !open.isEmpty { open[open.count - 1].text += String(decoding: characters, as: UTF8.self) }
+        }
+
+        func refuse() {
+            open = []
+            _ = XML_StopParser(parser, 0)
+        }
     }
 
     /// A text as it is written in an element.
