@@ -31,7 +31,7 @@ enum EncodingDetector {
             return nil
         }
         uchardet_data_end(detector)
-        let name: String = String(cString: uchardet_get_charset(detector)).lowercased()
+        let name = String(cString: uchardet_get_charset(detector)).lowercased()
         return name.isEmpty ? nil : name
     }
 
