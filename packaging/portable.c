@@ -1,11 +1,13 @@
 // Lets the command run on other distributions. packaging/link sends the calls of each NAME to its __wrap_NAME here.
 #define _GNU_SOURCE
 #include <dirent.h>
+#include <errno.h>
 #include <limits.h>
 #include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/random.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -27,6 +29,15 @@ double hypot(double x, double y) { return older_hypot(x, y); }
 float hypotf(float x, float y) { return older_hypotf(x, y); }
 void _ZNSt18condition_variable4waitERSt11unique_lockISt5mutexE(void *condition, void *lock) { older_wait(condition, lock); }
 #pragma GCC visibility pop
+
+// expat salts its hash tables with this function, which came with glibc 2.36.
+void __wrap_arc4random_buf(void *buffer, size_t size) {
+    for (size_t filled = 0; filled < size;) {
+        ssize_t count = getrandom((char *)buffer + filled, size - filled, 0);
+        if (count < 0 && errno != EINTR) abort();
+        if (count > 0) filled += count;
+    }
+}
 
 #define SYSTEM_ZONES "/usr/share/zoneinfo/"
 
