@@ -56,7 +56,7 @@ package struct AppendValidation: Sendable {
         init(_ code: String) { self = code == "skew" ? .skew : code == "late" ? .late : .malformed }
     }
 
-    /// How many problems are listed. All of them are counted.
+    /// The most problems that are listed. Further ones are only counted.
     package static let problemsMax = 100_000
 
     package init(_ records: RecordSet, tables: [TableSchema], appendTime: Int64, parsed: ParsedPush? = nil) {

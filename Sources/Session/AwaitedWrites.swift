@@ -147,7 +147,7 @@ extension SessionBackend {
         }
     }
 
-    /// What an obstacle says about its source, and what to do about it.
+    /// Returns the words of an error about a source that holds up a wait: the source's state, and what the user can do.
     private static func words(for kind: SourceObstacle.Kind) -> (state: String, hint: String) {
         let status = "dataprism status says more."
         return switch kind {

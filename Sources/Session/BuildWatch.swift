@@ -12,7 +12,7 @@ package struct BuildWatch {
     /// How long after the beginning the next notice is due.
     private var due: Duration = .seconds(1)
 
-    /// Notices get rarer, up to this.
+    /// The pauses between notices grow up to this length.
     private static let silenceMax: Duration = .seconds(10)
 
     package init(_ views: [Relation], _ services: any BuildService & CatalogService, _ connection: OpenSession?) {

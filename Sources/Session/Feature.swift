@@ -80,7 +80,7 @@ package protocol DraftFeature: Feature {
 
 /// Commits updates and deletions in tables without a key.
 package protocol AmendingFeature: Feature {
-    /// Checks all that can refuse them, and then appends their new rows. These count for nobody yet.
+    /// Runs all checks that can refuse the amendments, and then appends their new rows. No reader sees those rows yet.
     func prepare(_ all: [PendingAmendment], acceptsLoss: Bool, _ context: Action.Context) async throws(SessionError)
         -> [AmendedTable]
 

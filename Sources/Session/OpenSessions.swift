@@ -3,7 +3,7 @@ internal import Log
 internal import SQL
 internal import Synchronization
 
-/// A session that lives as long as its client's connection, as other sessions see it.
+/// What other sessions can see of a session that has a connection, and how they can ask it to cancel or close.
 package final class OpenSession: Sendable {
     /// The values of the column `state` in `pg_stat_activity`.
     package enum State: String, Sendable {
@@ -33,11 +33,11 @@ package final class OpenSession: Sendable {
         case lockWanted
         /// Send this notice now, while the statement runs.
         case notice(String)
-        /// Send this when no transaction is open. It takes the place of one of its channel that still waits.
+        /// Send this notification when no transaction is open. It replaces a waiting notification of the same channel.
         case notification(channel: String, payload: String)
     }
 
-    /// No other open session of the node has it.
+    /// The session's id, which is unique among the node's open sessions.
     package let pid: Int32
     package let user: String
     package let address: String
@@ -46,7 +46,7 @@ package final class OpenSession: Sendable {
     package let server: (address: String?, port: Int?)
     package let isEncrypted: Bool
     package let start: Int64 = WallClock.microseconds
-    /// Any thread may call it. It does not wait.
+    /// Passes a request to the session's connection. Any thread may call it, and it does not wait.
     package let ask: @Sendable (Request) -> Void
     private let current: Mutex<Activity> = Mutex(Activity())
 
@@ -101,7 +101,8 @@ extension SQLSession {
     /// Tells the client at once, while the statement runs. A client without a connection of its own hears nothing.
     nonisolated func notify(_ notice: String) { connection?.ask(.notice(notice)) }
 
-    /// The session begins to wait for its client. Returns how long it may, or nil for ever.
+    /// Notes that the session now waits for its client. Returns how long the session may stay idle, or nil for no
+    /// limit.
     package func rest() -> (status: TransactionStatus, limit: Duration?) {
         let status: TransactionStatus = transactionStatus
         connection?.rest(status)
@@ -109,7 +110,8 @@ extension SQLSession {
         return (status, limit == SessionSettings.noLimit ? nil : limit)
     }
 
-    /// How long the client may be silent while others wait for this session's locks of tables. nil if it has none.
+    /// How long the client may be silent while others wait for this session's locks of tables. nil if the session holds
+    /// no such lock.
     package var stallLimit: Duration? {
         transaction?.lock == nil ? nil : min(settings.stalledClientLimit, settings.idleInTransactionLimit)
     }

@@ -29,7 +29,7 @@ package struct PreparedQuery: Sendable {
 
     package let identity: Identity
     package let columns: [ColumnSchema]
-    /// All relations that it may read, also for policies.
+    /// All relations that the query may read, including those that its policies read.
     package let relations: [RelationID]
     /// Whether its rows may change with the time alone.
     package let readsClock: Bool
@@ -45,7 +45,8 @@ package struct PreparedQuery: Sendable {
     /// The plan, with all arguments in their places.
     var plan: QueryPlan { identity.plan }
 
-    /// Another plan over some of its relations, such as a part of its own, with the same client and rights.
+    /// Returns a query with the same client and rights, but with another plan over some of the same relations, such as
+    /// a part of this query's plan.
     func replacing(_ plan: QueryPlan, relations: [RelationID]) -> PreparedQuery {
         PreparedQuery(
             identity: Identity(plan: plan), columns: plan.columns, relations: relations, readsClock: plan.readsClock,

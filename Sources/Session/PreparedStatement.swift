@@ -34,7 +34,7 @@ package final class PreparedStatement: Sendable {
 }
 
 extension BoundStatement {
-    /// The columns of its rows. nil if it gives none, or if only running it shows them.
+    /// The columns of the statement's result. nil if it returns no rows, or if only running it shows the columns.
     package var columns: [ColumnSchema]? {
         switch self {
         case .query(let plan, _): plan.columns
@@ -48,7 +48,7 @@ extension BoundStatement {
 }
 
 extension [ColumnSchema] {
-    /// Whether a client that was told these columns can read rows of the others.
+    /// Whether a client that was told these columns can read rows that have the columns `others`.
     func describes(_ others: [ColumnSchema]) -> Bool {
         elementsEqual(others) {
             $0.type == $1.type && $0.typmod == $1.typmod && $0.modifier?.enumType?.oid == $1.modifier?.enumType?.oid

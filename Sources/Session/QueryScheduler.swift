@@ -144,7 +144,8 @@ package final class QueryScheduler: Sendable {
         }
     }
 
-    /// Whether the rows are there already, but for their order. So it is for a row that was found by its key.
+    /// Whether the rows that were read are already the result, apart from their order. That is the case for a row that
+    /// was found by its key.
     private func isBrief(_ plan: QueryPlan, _ scans: [RelationID: [Delta]]) -> Bool {
         guard plan.graph.nodes.count == 1, case .scan = plan.graph.nodes[0].kind, plan.recursions?.isEmpty ?? true
         else {
@@ -194,7 +195,7 @@ package struct QueryMeasure: Sendable {
     package var stateBytes: Int
 }
 
-/// A query, from the wait for its rows to its answer.
+/// One query in the ``QueryScheduler``, from the time when it waits for its input until it has its answer.
 package final class RunningQuery: Sendable {
     enum End { case cancelled, late, noPlace }
 
@@ -204,7 +205,7 @@ package final class RunningQuery: Sendable {
     private let memory: MemoryBudget.Share
     /// Counts the query's memory against the limits of the client's roles too.
     fileprivate let share: RoleUse.Share?
-    /// The roles whose CPU time it takes, and the time of its thread that they were charged.
+    /// The roles that pay for the query's CPU time, and how much of its thread's time they were charged so far.
     private let payers: [RoleShare]
     private let charged = Atomic<Int64>(0)
     fileprivate let signal: AsyncSignal = .init()
@@ -228,7 +229,8 @@ package final class RunningQuery: Sendable {
 
     var isLong: Bool { state.withLock { $0.isLong } }
 
-    /// How much a long query's thread yields. If the CPU is short, it gets a third of the others' time.
+    /// The nice value of a long query's thread. When CPU time is short, such a thread gets a third of what other
+    /// threads get.
     private static let niceness: Int32 = 5
     /// How many characters of a statement are shown.
     private static let textMax = 1000
@@ -254,7 +256,7 @@ package final class RunningQuery: Sendable {
         if isOver(longFrom: nil), let reason { throw reason }
     }
 
-    /// Counts the rows that were read.
+    /// Counts the rows that were read against the memory limits. Throws if they exceed a limit.
     fileprivate func hold(_ scans: [RelationID: [Delta]]) throws(SessionError) {
         if let error: QueryError = hold(bytes: scans.values.joined().reduce(0) { $0 + $1.byteCount }) {
             throw SessionError(error)

@@ -7,7 +7,7 @@ package final class Rows: Sendable {
     package let columns: [ColumnSchema]
     /// The rows that were there at once. A stream has more.
     package let count: Int
-    /// Makes the batches that follow, when they are asked for. Its work ends when the rows are released.
+    /// Produces the following batches on demand. Its work ends when this object is released.
     private let stream: (@Sendable () async throws(SessionError) -> Delta?)?
     /// The remaining batches, in reverse order.
     private let rest: Mutex<(batches: [Delta], bytes: Int)>

@@ -16,7 +16,8 @@ extension SQLSession {
         return hasSwitched ? first : newest
     }
 
-    /// What a statement means that is a release. In a transaction, it is part of that one's change.
+    /// Binds a statement that is carried out as a release. In a transaction, the release becomes a part of the
+    /// transaction's change.
     func release(
         _ given: ReleaseDraft, of statement: ParsedStatement, _ catalog: Catalog
     ) async throws(SessionError) -> BoundStatement {

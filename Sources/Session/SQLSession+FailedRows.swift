@@ -7,9 +7,9 @@ internal import SQL
 /// A query cannot hold back single results as a view does, because a view keeps only the text of its failed rows. So a query
 /// fails as a whole if it would take such a row for absent, as it does if one of its own expressions fails.
 extension SQLSession {
-    /// What becomes of a query's rows.
+    /// What a query's rows are used for.
     package enum RowsUse {
-        /// A client gets them.
+        /// The rows are sent to a client.
         case shown
         /// The rows decide what a statement writes.
         case written

@@ -3,8 +3,8 @@ internal import Dataflow
 internal import Log
 
 extension SQLSession {
-    /// The committed rows of a table that have these keys, with its ``TableSchema/sourceColumns``. `keys` has a column for
-    /// each of the key's.
+    /// Returns the committed rows of a table that have these keys, with the table's ``TableSchema/sourceColumns``.
+    /// `keys` has one column for each column of the primary key.
     func committedRows(of table: TableSchema, keys: [Column]) async throws(SessionError) -> [Delta] {
         guard keys[0].count > 0 else { return [] }
         let columns: [ColumnSchema] = table.sourceColumns

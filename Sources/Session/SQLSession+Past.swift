@@ -11,7 +11,8 @@ extension SQLSession {
 
     private var pinsEpoch: Bool { transaction?.isolation.pinsEpoch == true }
 
-    /// Where a query reads. nil for the newest epoch. The first query of a transaction may pin it.
+    /// Returns the point in time at which a query reads, or nil for the newest epoch. The first query of a transaction
+    /// may pin that point.
     package func readPoint(for relations: [RelationID], needsClock: Bool, timeout: Duration) async throws(SessionError)
         -> ReadPoint?
     {

@@ -7,7 +7,7 @@ internal import SQL
 /// What a session keeps for its prepared statements.
 struct Preparations {
     var named: [String: PreparedStatement] = [:]
-    /// The size of their texts.
+    /// The total size of the prepared statements' texts.
     var bytes: Int = 0
     /// Statements without a name that may come again, with the types that were declared, by their text.
     var recent: [String: (declared: [UInt32], statement: PreparedStatement)] = [:]

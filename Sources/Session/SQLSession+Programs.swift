@@ -170,7 +170,7 @@ extension SQLSession {
         }
     }
 
-    /// Takes the client's present settings into its ``rights``. Returns false if anything else about these has changed.
+    /// Copies the client's present settings into ``rights``. Returns false if the rights have changed in any other way.
     private func renewRightsAtOnce() -> Bool {
         guard rights != nil else { return backend.caller.stillHas(nil) }
         rights?.take(settings: settings.facts.settings)
@@ -178,7 +178,8 @@ extension SQLSession {
             under: backend.runtime.currentPolicy, as: settings.facts.role, now: WallClock.microseconds) == true
     }
 
-    /// Counts a run, and does what its answer means to the session. nil if it has none that may be given.
+    /// Counts a program's run, and applies its outcome to the session. Returns nil if the run has no answer that the
+    /// client may get.
     private func finish(
         _ run: ProgramRun, _ given: ProgramOutcome, of plan: SharedPlan, by ticket: LookUpTicket,
         within limits: RunLimits
@@ -216,7 +217,7 @@ extension SQLSession {
     }
 }
 
-/// What one run of a program takes of the limits of its client's roles.
+/// The shares that one run of a program holds against the limits of the client's roles.
 struct RunLimits {
     let began: ContinuousClock.Instant = .now
     private let place: RoleUse.Share?

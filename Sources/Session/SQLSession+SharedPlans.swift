@@ -7,7 +7,8 @@ internal import SQL
 extension SQLSession {
     private var plans: SharedPlans { backend.sessions.plans }
 
-    /// Whether its queries mean what they do in other sessions, and read what those would.
+    /// Whether this session can use shared plans: its queries must mean the same, and read the same rows, as in other
+    /// sessions.
     var sharesPlans: Bool {
         readsNewest && temporary.isEmpty && transaction.map { $0.work.isEmpty && !$0.isFailed } != false
     }

@@ -30,7 +30,8 @@ extension SQLSession {
         return (.idle, try await end(transaction, commits: true).notice)
     }
 
-    /// Call it after each error that the client is told of. An implicit transaction is rolled back, and any other fails.
+    /// Call this after each error that is sent to the client. It rolls back an implicit transaction, and marks any
+    /// other transaction as failed.
     package func failTransaction() {
         guard let transaction else { return }
         if transaction.isImplicit { return close(transaction, isCommitted: false) }

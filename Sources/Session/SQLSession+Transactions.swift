@@ -115,7 +115,7 @@ extension SQLSession {
             .statement, .readOnlySQLTransaction, "cannot execute \(statement) in a read-only transaction")
     }
 
-    /// Runs a statement outside of a transaction, as one of its own.
+    /// Runs a statement that is outside of any transaction in a transaction of its own.
     func writeAtOnce(_ statement: ParsedStatement) async throws(SessionError) -> StatementResult {
         var repeatsUntil: ContinuousClock.Instant?
         while true {
@@ -171,6 +171,7 @@ extension SQLSession {
 
     package var hasPinnedEpoch: Bool { transaction?.pin != nil }
 
-    /// Transactions have no numbers, so this stands for one. It is in microseconds since 1970.
+    /// The start of the transaction, in microseconds since 1970. Transactions have no numbers, so this value serves as
+    /// one.
     package var transactionStart: Int64 { transaction?.clock ?? WallClock.microseconds }
 }

@@ -6,13 +6,13 @@ package import SQL
 /// ``origin``.
 package struct SessionError: Error, Hashable, Sendable, CustomStringConvertible {
     package enum Origin: Hashable, Sendable {
-        /// The statement does not fit: its text, or a relation that it names.
+        /// The fault is in the statement: in its text, or in a relation that it names.
         case statement
         /// The statement failed while it ran: an error in a row, a limit or a time-out.
         case execution
         /// Too many other queries are running.
         case overload
-        /// The node failed to do it.
+        /// The statement is valid, but the node failed to carry it out.
         case node(CoordinationError.Code)
     }
 
@@ -23,7 +23,7 @@ package struct SessionError: Error, Hashable, Sendable, CustomStringConvertible 
     package var position: Int?
     package var detail: String?
     package var hint: String?
-    /// The objects that it is about.
+    /// The names of the objects that the error is about.
     package var schema: String?
     package var table: String?
     package var column: String?
@@ -31,7 +31,8 @@ package struct SessionError: Error, Hashable, Sendable, CustomStringConvertible 
     package var constraint: String?
     /// Where the error happened, such as the line of a COPY.
     package var context: String?
-    /// PostgreSQL's function that reports it. Only set where drivers look at it.
+    /// The name of the function that reports this error in PostgreSQL. It is set only for errors in which client
+    /// libraries look at it.
     package var routine: String?
     /// The full error of a row that waits for a recorded function. It contains the call's arguments, which the client
     /// may have no right to read.

@@ -9,9 +9,9 @@ package struct SessionSettings: Sendable {
     package var after = Frontier()
     /// The positions and tokens of the setting `wait_for`. nil if there are none.
     package var waitFor: AwaitedWrites?
-    /// Whether each query first waits for all that the other sides of its sources have committed.
+    /// Whether each query first waits for all that the external systems of its sources have committed.
     package var waitsForSources: Bool = false
-    /// How long a query waits for an epoch that covers it.
+    /// How long a query waits for an epoch that contains the writes it must see.
     package var waitLimit = Duration.seconds(30)
     /// How long a statement may run.
     package var statementLimit = Duration.seconds(60)
@@ -48,7 +48,7 @@ package struct SessionSettings: Sendable {
     /// The values that are kept as text, by the setting's name in lower case.
     var texts: [String: String] = [:]
 
-    /// Stands for a time limit of 0.
+    /// The duration that stands for a setting of 0, which means no limit.
     package static let noLimit: Duration = .seconds(100 * 365 * 86_400)
     package static let release: String = "0.7.0"
 

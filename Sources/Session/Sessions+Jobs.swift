@@ -3,7 +3,8 @@ internal import Coordination
 package import Dataflow
 internal import Synchronization
 
-/// A node that stops ends its jobs first, and then cancels its clients' statements. Long work tells that from a client's cancel.
+/// Tells long-running work whether it was cancelled by its client or because the node is stopping. A node that stops
+/// ends its jobs first, and then cancels its clients' statements.
 package final class NodeStop: Sendable {
     private let flag = Atomic<Bool>(false)
 
@@ -38,7 +39,7 @@ extension SessionError: JobError {
         return CoordinationError(code, message).isFinal
     }
 
-    /// What a release's record keeps of it, beside the message.
+    /// The parts of the error that a release's record stores in addition to the message.
     package var failure: Release.Failure {
         guard case .node(let own) = origin else { return Release.Failure(state: code.text, code: nil, hint: hint) }
         return Release.Failure(state: code.text, code: own.rawValue, hint: hint)

@@ -94,7 +94,8 @@ final class SharedPlan: Sendable {
         return values.isEmpty ? nil : values
     }
 
-    /// Whether the planner has taken no other values for constants than these.
+    /// Whether the plan is valid for these arguments: each value that the planner has treated as a constant must be the
+    /// same.
     func fits(_ values: [Datum], _ rights: Rights?) -> Bool {
         guard let fixed, !fixed.isEmpty else { return fixed != nil }
         let own: [Datum] = sessionArguments.map { value(of: $0, rights, { SessionSettings() }, { nil }) ?? .null }

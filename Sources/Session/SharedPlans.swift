@@ -144,7 +144,7 @@ package final class SharedPlans: Sendable {
 
 /// The shared plan that a prepared statement has used last. While the session stays as it was, nothing is looked up again.
 final class PlanSlot: Sendable {
-    /// All that has decided which plan it got.
+    /// Everything that has decided which plan the slot got.
     struct Basis: Equatable {
         private let catalogNumber: Int
         private let policy: Int?
@@ -187,7 +187,7 @@ final class PlanSlot: Sendable {
 
     func keep(_ plan: SharedPlan, on basis: Basis) { state.withLock { $0 = SlotState(basis: basis, plan: plan) } }
 
-    /// The program has just declined the run that comes next, so that one need not try it again.
+    /// Notes that the program has just declined the coming run, so that the run does not try the program again.
     func noteDeclined() { state.withLock { $0.hasDeclined = true } }
 
     func takeDeclined() -> Bool { state.withLock { exchange(&$0.hasDeclined, with: false) } }

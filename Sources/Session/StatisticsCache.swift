@@ -42,7 +42,7 @@ package final class StatisticsCache: Sendable {
 
     private let entries = Mutex<[RelationID: Entry]>([:])
 
-    /// How old they may be for a query.
+    /// The greatest age of the statistics that a query is planned with.
     package static let ageMax: Duration = .seconds(30)
     private static let bytesMax: Int = 32 << 20
 

@@ -10,7 +10,7 @@ internal import SQL
 /// transaction: its lock for changing tables, the epoch that its queries read, and the rights that COMMIT must check
 /// again.
 final class Transaction {
-    /// Is told whether what it belongs to was committed.
+    /// A callback that is told whether the work that it belongs to was committed.
     typealias Ending = (isolated SQLSession, _ isCommitted: Bool) -> Void
 
     struct Savepoint {
@@ -23,7 +23,7 @@ final class Transaction {
         let bytes: Int
     }
 
-    /// Whether no BEGIN has asked for it. It ends with ``SQLSession/endImplicitTransaction()``.
+    /// Whether the transaction began without a BEGIN. It then ends with ``SQLSession/endImplicitTransaction()``.
     var isImplicit: Bool
     /// A statement has failed. Only the end of the transaction, or ROLLBACK TO, is accepted now.
     var isFailed: Bool = false
@@ -44,11 +44,11 @@ final class Transaction {
     /// The relations that the transaction has read, if it is SERIALIZABLE.
     var read: Set<RelationID> = []
     var savepoints: [Savepoint] = []
-    /// The epoch that all its queries read, once the first has pinned it.
+    /// The epoch that all queries of the transaction read, once the first query has pinned it.
     var pin: PinnedEpoch?
-    /// The relations that its first query could name, if it pins an epoch.
+    /// The catalog of the transaction's first query, if the transaction pins an epoch.
     var firstCatalog: Catalog?
-    /// The rights of all roles when it pinned its epoch.
+    /// The rights of all roles at the time when the transaction pinned its epoch.
     var firstPolicy: Policy?
     /// Whether the transaction has waited for the sources before it pinned its epoch.
     var hasAwaitedSources: Bool = false

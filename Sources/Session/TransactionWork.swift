@@ -3,7 +3,8 @@ internal import Dataflow
 internal import Log
 internal import SQL
 
-/// The changes of a transaction. They take effect when it is committed. A savepoint is a copy of this value.
+/// The changes that a transaction has collected: rows, definitions and grants. They take effect at COMMIT. A savepoint
+/// is a copy of this value.
 struct TransactionWork {
     /// The rows that wait for one topic.
     struct Rows {
@@ -26,7 +27,8 @@ struct TransactionWork {
     private(set) var operations: [CatalogOperation] = []
     /// The statements that gave the operations. They are bound again if another change of the catalog comes first.
     private(set) var definitions: [(statement: ParsedStatement, settings: SessionSettings)] = []
-    /// The relations that its statements can name: those at its first change, as it has changed them.
+    /// The catalog that the transaction's statements see: the catalog at its first change, with its own changes
+    /// applied.
     private(set) var catalog: Catalog?
     private(set) var version: Int64 = 0
     private(set) var created: [RelationID: Deployment] = [:]
@@ -40,12 +42,12 @@ struct TransactionWork {
 
     /// The session's temporary relations. nil if it has not changed which there are.
     var temporary: TemporaryRelations?
-    /// What its GRANT and REVOKE do.
+    /// The operations of the transaction's GRANT and REVOKE statements.
     var grants: [AccessOperation] = []
-    /// What COMMIT must check.
+    /// The checks of keys that are deferred until COMMIT.
     var deferred: [KeyCheck] = []
     var deferredBytes: Int = 0
-    /// The constraints that it has added. COMMIT checks them again if rows have come meanwhile.
+    /// The constraints that the transaction has added. COMMIT checks them again if rows have arrived meanwhile.
     var addedRules: [AddedRule] = []
     /// What SET CONSTRAINTS has said, by name. nil stands for all.
     var deferrals: [String?: Bool] = [:]

@@ -10,7 +10,7 @@ package import SQL
 package protocol Workflow: Job {
     associatedtype Record
 
-    /// Picks its own kind of record.
+    /// Extracts this workflow's kind of record from a ``JobRecord``, or returns nil for another kind.
     static var record: (JobRecord) -> Record? { get }
     var sessions: Sessions { get }
     /// The number of the workflow's ``JobRecord``.

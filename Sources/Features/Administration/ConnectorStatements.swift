@@ -4,7 +4,8 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-/// Pauses a source, lets a paused or stopped one go on, or lets it read everything again.
+/// The statement `ALTER SOURCE name PAUSE | RESUME | RESET`. It pauses a source, resumes a paused or stopped one, or
+/// lets a source read everything again.
 struct OrderSource: CustomStatement {
     static let form: String = "ALTER SOURCE name PAUSE | RESUME | RESET"
     private let name: NameSyntax

@@ -85,7 +85,8 @@ struct OrderSink: CustomStatement {
         return isPaused ? nil : "sink \"\(sink.name)\" is neither paused nor suspended"
     }
 
-    /// The order names the row that the sink waits at now, so it can never hit another one.
+    /// Tells the sink to skip a refused row. The order names the row that the sink waits at now, so it can never hit
+    /// another row.
     private static func skip(_ sink: Relation, _ context: Action.Context) async throws -> String? {
         guard let before: ConnectorStatus = await status(of: sink, context), let place: String = before.refusedAt else {
             throw SessionError(

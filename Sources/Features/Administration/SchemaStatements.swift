@@ -3,7 +3,8 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-/// Moves a relation into another schema. As with a rename, its rows, its readers and a table's topic stay.
+/// The statement `ALTER … SET SCHEMA`, which moves a relation into another schema. As with a rename, its rows, its
+/// readers and a table's topic stay.
 struct SetSchema: CustomStatement {
     static let form: String = "ALTER {TABLE | VIEW | MATERIALIZED VIEW | SINK} name SET SCHEMA schema"
     private let kind: AlteredKind
@@ -61,7 +62,7 @@ struct ShowCreate: CustomStatement {
 struct SetConstraints: CustomStatement {
     static let form: String = "SET CONSTRAINTS {ALL | name, …} {DEFERRED | IMMEDIATE}"
 
-    /// Empty for all.
+    /// The names of the constraints. An empty list stands for ALL.
     private var names: [String] = []
     private let areDeferred: Bool
 

@@ -5,7 +5,8 @@ internal import Log
 package import SQL
 package import Session
 
-/// A query that lacks an answer makes the call itself, and runs again. That is for trying a function, one argument at a time.
+/// A query that lacks the answer of a recorded function makes the call itself, and then runs again. This is meant for
+/// trying a function, one argument at a time.
 extension CallFeature: FunctionCallingFeature {
     package func ask(
         for error: SessionError, _ asked: inout Set<[UInt8]>, among read: [RelationID], _ catalog: inout Catalog,

@@ -33,7 +33,7 @@ package actor RecordedCallJob {
     private var versions: [RelationID: (recording: Recording, options: [String: String])] = [:]
     private var status: Measures.Calls
     private var open: [Question: Open] = [:]
-    /// The next one is last.
+    /// The questions that wait for a call. The next one to ask is at the end.
     private var queue: [Question] = []
     private var underWay: Set<Question> = []
     /// The questions that were answered since the last search for waiting rows began. That search may still report them
@@ -412,7 +412,8 @@ package actor RecordedCallJob {
         if pauses { pausedUntil = max(pausedUntil, .now + (asked ?? (pausedUntil > .now ? .zero : backoff.next()))) }
     }
 
-    /// Returns when they are durable. Each append costs an epoch, so the answers of many calls share one.
+    /// Appends answers to the log, and returns when they are durable. Each append costs an epoch, so the answers of
+    /// many calls share one append.
     private func store(_ answers: [(Question, Recording.Outcome)]) async {
         unstored += answers
         let task: Task<Void, Never> =

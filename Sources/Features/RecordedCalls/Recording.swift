@@ -37,7 +37,7 @@ struct Recording: Sendable {
     var retries: Int { options.text("retries").flatMap { Int($0) } ?? 0 }
     var concurrency: Int { options.text("concurrency").flatMap { Int($0) } ?? (function.code == nil ? 8 : 1) }
     var dailyCalls: Int? { options.text("daily_calls").flatMap { Int($0) } }
-    /// Between two calls.
+    /// The least time between two calls.
     var spacing: Duration { options.text("rate_limit").flatMap { Double($0) }.map { .seconds(1 / $0) } ?? .zero }
     /// How long an answer stays valid, in microseconds.
     var maxAge: Int64? { options.text("max_age").flatMap(OptionType.microseconds) }
@@ -73,7 +73,8 @@ struct Recording: Sendable {
         }
     }
 
-    /// Returns when they are durable. With `deleting`, it removes the answers to these questions instead.
+    /// Appends answers to the log, and returns when they are durable. With `deleting`, it removes the answers to these
+    /// questions instead.
     func record(_ answers: [(Question, Outcome)], deleting: Bool = false) async throws(CoordinationError) {
         guard !answers.isEmpty else { return }
         let rest: [Datum] = [.timestamptz(WallClock.microseconds), .integer(Int32(function.version))]

@@ -59,7 +59,8 @@ struct BuildMeter {
             ?? status.tables?[relation.name].map { ($0.rows, $0.bytes) } ?? (0, 0)
     }
 
-    /// How large those of the nodes are that run already, or that take the rows of one that does.
+    /// Returns the number of state entries of each operator in `nodes` that is already running, or that takes over the
+    /// rows of a running one.
     private func entries(of nodes: [GraphNode]) -> [OperatorID: Int] {
         let running: [OperatorID: Int] = Dictionary(facts.views.values.joined().map { ($0.id, $0.stateEntries) }) { $1 }
         var found: [OperatorID: Int] = [:]
@@ -142,7 +143,7 @@ struct BuildMeter {
         return (cost.seconds, Int(min(cost.bytes, 1e18)))
     }
 
-    /// The new operators are taken to cost what those cost that they replace.
+    /// Estimates a version on the assumption that its new operators cost as much as those that they replace.
     private func asBefore(_ version: ReleasePlan.Version, _ replaced: [OperatorStatistics], records: Int64)
         -> (Double?, Int?)
     {

@@ -74,7 +74,8 @@ struct ReleaseComparison {
             return "(\(sides.joined(separator: " UNION ALL "))) AS sides"
         }
 
-        /// A condition for one of so many parts. Equal rows are in the same part, and so are rows with one key.
+        /// Returns a condition that selects one of `count` parts of the rows. Equal rows are in the same part, and so
+        /// are rows with the same key.
         func part(_ number: Int, of count: Int) -> String? {
             let own: [String] = (key.isEmpty ? Array(columns.indices) : key).map { columns[$0] }.compactMap {
                 column, text in

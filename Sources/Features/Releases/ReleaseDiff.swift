@@ -20,7 +20,7 @@ package struct ReleaseDiff: Sendable, Codable {
         /// The rows of `old EXCEPT ALL new`, and of `new EXCEPT ALL old`.
         package var onlyOld: Int64 = 0
         package var onlyNew: Int64 = 0
-        /// How many of those are pairs with one key, and in how many pairs each column differs.
+        /// How many of the differing rows form pairs with the same key, and in how many pairs each column differs.
         package var changed: Int64 = 0
         package var changedColumns: [String: Int64] = [:]
         package var samples: [Sample] = []
@@ -28,7 +28,7 @@ package struct ReleaseDiff: Sendable, Codable {
         /// Why the rows were not compared.
         package var notCompared: String?
 
-        /// A pair counts once.
+        /// The number of differing rows, in which an old and a new row with the same key count once.
         package var differing: Int64 { onlyOld + onlyNew - changed }
     }
 
@@ -65,7 +65,8 @@ package struct ReleaseDiff: Sendable, Codable {
     package static let samplesMax: Int = 100_000
 }
 
-/// Takes the rows in which two versions of a relation differ. Those with one key must come one after the other.
+/// Counts and samples the rows in which two versions of a relation differ. Rows with the same key must be added one
+/// after the other.
 struct DifferenceTally {
     private(set) var found: ReleaseDiff.Relation
     private let columns: [ColumnSchema]

@@ -10,7 +10,7 @@ package struct ReleaseForecast: Sendable, Codable {
     package struct Line: Sendable, Codable {
         package var name: String
         package var kind: String
-        /// A ``Release/Member/Change``.
+        /// The raw value of a ``Release/Member/Change``.
         package var change: String
         package var formerName: String?
         /// The other relations of the release that it reads.
@@ -57,7 +57,8 @@ extension Releaser {
     /// How many records a new table is tried on, and how many are read to measure the rate of another.
     private static let trialRecords: (new: Int64, other: Int64) = (1_000_000, 20_000)
 
-    /// Changes nothing. Without `measuring`, it has no numbers, reads no records, and compares with no other system.
+    /// Forecasts a release without changing anything. If `measuring` is false, it reads no records, asks no external
+    /// system, and gives no numbers.
     package func plan(_ given: ReleaseDraft, measuring: Bool = true) async throws(SessionError) -> ReleaseForecast {
         try await retrying { catalog, version async throws(SessionError) in
             do throws(SessionError) { return try await plan(given, catalog, measuring: measuring) } catch {

@@ -116,7 +116,8 @@ private struct ReleaseCall: Sendable {
         }
     }
 
-    /// The step asks for the rights on what it touches, and writes its changes to the audit log.
+    /// Makes the action of a release's step. The step itself checks the rights on what it touches, and writes its
+    /// changes to the audit log.
     func action<Item>(
         _ name: String, isReadOnly: Bool = false, _ fields: [Field<Item>],
         _ step: @escaping @Sendable (Releaser, ReleaseOptions) async throws -> (items: [Item], notes: [String])

@@ -28,11 +28,11 @@ package import Session
 /// If a new version cannot be built, the release is discarded, and its record keeps the error.
 package struct ReleaseWorkflow: Workflow {
     enum Step: Sendable {
-        /// Ends the releases that overlap with it, or drops their other versions for the moment.
+        /// Ends the releases that overlap with this one, or drops their inactive versions for the moment.
         case makeWay
         /// The new versions take the names of the old ones.
         case switchOver
-        /// Creates its other version again, after an amendment or an erasure.
+        /// Creates the release's inactive version again, after an amendment or an erasure.
         case rebuild
         /// Drops the version that does not serve.
         case end
@@ -44,7 +44,8 @@ package struct ReleaseWorkflow: Workflow {
         var now: Int64
         /// Whether the new versions have their rows.
         var isBuilt: Bool
-        /// Whether queries get the versions that serve. Until then, these may need the state of the others.
+        /// Whether queries already get the serving versions. Until they do, those versions may need the state of the
+        /// inactive ones.
         var isInEffect: Bool
         /// Whether a transaction has switched to new versions that do not run yet. Only the former ones have the rows then.
         var awaitsNewVersions: Bool = false
@@ -66,7 +67,8 @@ package struct ReleaseWorkflow: Workflow {
         return catalog.makingWay(for: release).isEmpty ? .switchOver : .makeWay
     }
 
-    /// The other versions of a relation go with it. nil unless a relation that the release changes was dropped.
+    /// Returns why the release cannot go on if a relation that it changes was dropped, and nil otherwise. Dropping a
+    /// relation drops its inactive versions too.
     private static func loss(of release: Release, in catalog: Catalog) -> String? {
         guard release.awaitsUser else { return nil }
         let own: [Release.Member] = release.members.filter { $0.change != .follows }

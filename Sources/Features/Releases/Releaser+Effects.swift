@@ -5,7 +5,8 @@ internal import SQL
 internal import Session
 internal import Synchronization
 
-/// One change of the control log, and all that it does. Every command shows this, and carries out nothing else.
+/// One step of a release, as one change of the control log together with all its effects. Every command shows the user
+/// this value, and carries out nothing else.
 struct ReleaseStep: Sendable {
     var exchange: ReleaseExchange
     var access: [AccessOperation] = []

@@ -6,7 +6,7 @@ internal import Synchronization
 
 /// What the statements about roles and rights share.
 extension Action.Context {
-    /// The node's roles and rights, as far as it has read them.
+    /// The roles and rights, as far as this node has read them from the control log.
     package var policy: Policy {
         get throws(SessionError) {
             guard let policy: Policy = rights?.policy ?? runtime.lastPolicy else {
@@ -51,7 +51,7 @@ extension Action.Context {
         return result
     }
 
-    /// Policies are definitions, so a change of them gets its record in the history first.
+    /// Stores changes of rights. Policies are definitions, so a change of a policy is first recorded in the history.
     private func decide(_ operations: [AccessOperation]) async throws(SessionError) {
         let changesPolicies: Bool = operations.contains { $0.securedRelation != nil }
         var conflicts: Int = 0
@@ -71,8 +71,8 @@ extension Action.Context {
 }
 
 extension BoundStatement {
-    /// A statement that changes roles or rights. What it needs depends on who asks, so `body` names that in its call of
-    /// `change`.
+    /// Makes a statement that changes roles or rights. The rights that such a statement needs depend on who runs it, so
+    /// `body` names them when it calls `change`.
     package static func access(
         _ name: String, _ body: @escaping @Sendable (Action.Context) async throws -> StatementResult
     )
@@ -94,7 +94,7 @@ extension StatementParser {
         return names
     }
 
-    /// Returns whether it is USER.
+    /// Parses ROLE, USER or GROUP. Returns whether the word was USER.
     package mutating func expectRoleOrUser() throws(Failure) -> Bool {
         let isUser: Bool = take("USER")
         if !isUser, !take("GROUP") { try expect("ROLE") }
@@ -104,7 +104,7 @@ extension StatementParser {
 }
 
 extension [OptionSyntax] {
-    /// The values by name. Refuses other names than these.
+    /// Returns the options by name. Throws if an option is not among `names`.
     package func values(among names: [String]) throws(Failure) -> [String: OptionSyntax] {
         if let other: OptionSyntax = first(where: { !names.contains($0.name) }) {
             throw Failure(

@@ -58,7 +58,7 @@ package struct Caller: Sendable {
         return act
     }
 
-    /// Whether ``rights()`` would give these again. It does not wait.
+    /// Whether ``rights()`` would still return `known`. This check never waits.
     func stillHas(_ known: Rights?) -> Bool {
         let client: Client = client
         guard let known else {

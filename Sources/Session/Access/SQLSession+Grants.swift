@@ -39,7 +39,8 @@ extension SQLSession {
 
     private static let grantsMax: Int = 10_000
 
-    /// Returns its error, because the rest of the commit must go on. `done` is the work as it was committed.
+    /// Carries out the transaction's grants. An error is returned instead of thrown, because the rest of the commit
+    /// must go on. `done` is the work as it was committed.
     func makeGrants(of work: TransactionWork, done: TransactionWork, _ context: Action.Context) async -> SessionError? {
         guard !work.grants.isEmpty else { return nil }
         do {
@@ -58,7 +59,7 @@ extension SQLSession {
 }
 
 extension Action.Context {
-    /// Fails if the operations would.
+    /// Throws the error that applying the operations would cause, without applying them.
     func check(_ operations: [AccessOperation], _ catalog: Catalog) async throws(SessionError) {
         guard !operations.isEmpty else { return }
         await runtime.readAccessUpdates()

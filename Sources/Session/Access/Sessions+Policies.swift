@@ -3,7 +3,7 @@ internal import Dataflow
 internal import Log
 internal import SQL
 
-/// What must hold of a query's policies, beyond the rows that they choose.
+/// The checks on a query's policies, apart from which rows the policies let through.
 extension Sessions {
     /// Refuses to read a relation that still gets rows while its policy reads a table that is loading or has stopped.
     /// That table may lack a revocation, and the client would get rows from after it.
@@ -34,7 +34,8 @@ extension Sessions {
         }
     }
 
-    /// Whether a policy on one of these relations can fail for a row. The error could then quote a row that it hides.
+    /// Whether a policy on one of `relations` can fail for a row. The error could then quote a row that the policy
+    /// hides.
     func policiesCanFail(on relations: [RelationID], for client: Client, _ rights: Rights?) async -> Bool {
         guard let rights, !rights.mayDoAll else { return false }
         let catalog: CatalogState = await runtime.currentCatalog()

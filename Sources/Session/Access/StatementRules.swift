@@ -3,9 +3,11 @@ package import Coordination
 package import Dataflow
 package import SQL
 
-/// What each kind of statement needs. The binder has asked for the relations that it reads or inserts into.
+/// The rights that each kind of statement needs. The binder has already checked the rights on the relations that a
+/// statement reads or inserts into.
 extension Caller {
-    /// Refuses a statement that is not allowed. Returns it with the owners of what it creates, and what it has needed.
+    /// Throws if the client may not run the statement. Otherwise returns the statement with an owner for each object
+    /// that it creates, and the rights that it has needed.
     package func permit(
         _ bound: BoundStatement, _ rights: Rights, _ catalog: Catalog
     ) async throws(SessionError) -> (BoundStatement, [Demand]) {
@@ -174,7 +176,8 @@ extension Caller {
         return own.targets.filter { catalog[$0] != nil }.map(Demand.own)
     }
 
-    /// What a table or a sink uses outside of Dataprism. `former` is the version whose place it takes.
+    /// Returns the rights that a table or a sink needs for what it uses outside of Dataprism. `former` is the version
+    /// that it replaces.
     package func reach(of deployment: Deployment, after former: Relation? = nil) -> [Demand] {
         var demands: [Demand] = []
         if let table: TableSchema = deployment.relation.schema {
@@ -194,7 +197,8 @@ extension Caller {
         return demands
     }
 
-    /// What a connector with these options needs. Require it before the node touches any file, secret or address.
+    /// Returns the rights that a connector with these options needs. Require them before the node touches any file,
+    /// secret or address.
     package func reach(_ connector: String, _ given: [String: String]) -> [Demand] {
         runtime.connectors.demands(of: connector, given)
     }

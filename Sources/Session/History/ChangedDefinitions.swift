@@ -144,7 +144,7 @@ struct ChangedDefinitions {
 }
 
 extension AccessOperation {
-    /// The relation whose policies it changes. nil for other operations.
+    /// The relation whose policies this operation changes, or nil if it changes no policy.
     var securedRelation: RelationID? {
         switch self {
         case .policy(let id, _, _), .rowSecurity(let id, _): id

@@ -115,7 +115,7 @@ package final class LiveChanges: Sendable {
             checksum: after.checksum &- ResultRows.checksum(ofOrdered: old), budget)
     }
 
-    /// The net effect of some changes that follow each other. Subscribers that are equally far behind share it.
+    /// Returns the net effect of consecutive changes. Subscribers that are equally far behind share the result.
     static func merged(_ all: [LiveChanges]) -> LiveChanges {
         let parts: [LiveChanges] = all.filter { !$0.isEmpty }
         guard parts.count > 1, let first: LiveChanges = parts.first, let last: LiveChanges = parts.last else {

@@ -19,7 +19,7 @@ package struct SubscriptionLine: Sendable {
     package internal(set) var subscribers: Int = 0
     /// Up to here, all changes were handed to them.
     package internal(set) var epoch: Epoch = .max
-    /// What the slowest of them has still to take.
+    /// The bytes that the slowest subscriber has not taken yet.
     package internal(set) var waitingBytesMax: Int = 0
 }
 

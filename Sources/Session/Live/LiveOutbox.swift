@@ -6,7 +6,7 @@ internal import Synchronization
 /// Holds the batches that one client has not taken yet. If the client falls behind, the batches are merged into their
 /// net change, so that a slow client holds less memory.
 final class LiveOutbox: Sendable {
-    /// An update, or the end, of the subscription with a number that no other one on the node has.
+    /// An update of a subscription, or its end. The subscription is identified by a number that is unique on the node.
     struct QueuedItem: Sendable {
         enum ItemContent: Sendable {
             case update(LiveUpdate)
@@ -40,7 +40,7 @@ final class LiveOutbox: Sendable {
         /// The serial numbers of the subscriptions, by their ids.
         var serials: [Int: Int] = [:]
         var queue: [QueuedBatch] = []
-        /// What the queue weighs, and what it did after the last merge.
+        /// The weight of the queue now, and its weight after the last merge.
         var weight: Int = 0
         var mergedWeight: Int = 0
         /// Where in the queue the batches belong that are being merged. The client gets none meanwhile.
@@ -52,7 +52,7 @@ final class LiveOutbox: Sendable {
         var isMerging: Bool { mergingAt != nil }
     }
 
-    /// Does one merge at a time, so the node's other tasks keep their threads.
+    /// Runs one merge at a time, so that merges cannot take all threads from the node's other tasks.
     private actor Merger {
         func merged(_ batches: [QueuedBatch]) -> QueuedBatch { LiveOutbox.merged(batches) }
     }
@@ -65,7 +65,7 @@ final class LiveOutbox: Sendable {
     private static let lastSerial: Atomic<Int> = Atomic(0)
 
     private let state: Mutex<OutboxState> = Mutex(OutboxState())
-    /// Is told the subscriptions that have ended because too much waited for them.
+    /// Called for each subscription that was ended because too many changes waited for it.
     private let didOverflow: @Sendable (LiveOutbox, _ serial: Int) -> Void
 
     init(didOverflow: @escaping @Sendable (LiveOutbox, Int) -> Void) { self.didOverflow = didOverflow }
@@ -169,7 +169,7 @@ final class LiveOutbox: Sendable {
         add(QueuedBatch(epoch: epoch, items: [QueuedItem(serial: serial, id: id, content: .failure(error))]))
     }
 
-    /// Changes the queue. Then it begins a merge if one is due, or else tells the client.
+    /// Changes the queue with `body`. Afterwards it begins a merge if one is due, and otherwise notifies the client.
     private func change(_ body: (inout OutboxState) -> Void) {
         let (due, listener): ([QueuedBatch], (@Sendable () -> Void)?) = state.withLock { state in
             guard state.end == nil else { return ([], nil) }

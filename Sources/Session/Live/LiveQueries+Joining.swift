@@ -11,7 +11,7 @@ extension LiveQueries {
         let key: SharedQuery.QueryKey
         let prepared: PreparedQuery
         let tokens: [RelationID: ResumeTokens]
-        /// The rows must not be older.
+        /// The subscriber's first rows must be at least as new as this epoch.
         let epoch: Epoch
     }
 
@@ -145,7 +145,8 @@ extension LiveQueries {
         }
     }
 
-    /// Has subscribers listen to a query, and returns where its later updates begin. nil if they must be bound again.
+    /// Attaches subscribers to a shared query, and returns the point at which the query's later updates begin. Returns
+    /// nil if the subscribers must be bound again.
     func join(_ subscribers: [Subscriber], _ binding: Binding) async throws(SessionError) -> LiveBaseline? {
         guard let first: LiveStep = step else { return nil }
         let query: SharedQuery = queries[binding.key] ?? makeQuery(binding, at: first)

@@ -21,7 +21,7 @@ extension LiveQueries {
         }
     }
 
-    /// What one run has found.
+    /// The result of one run of a shared query.
     struct RunOutcome: Sendable {
         var content: SharedQuery.QueryContent
         /// The query's new probes, or nil if they have not changed.

@@ -26,14 +26,15 @@ actor LiveQueries {
     let runtime: NodeRuntime
     let memory: MemoryBudget
     let admissionQueue = AdmissionQueue()
-    /// Set while the loop runs. The sessions refer to this actor, so it must not keep them longer.
+    /// Set only while the loop runs. ``Sessions`` refers to this actor, so keeping it longer would be a reference
+    /// cycle.
     var sessions: Sessions?
     /// The newest step. All changes up to it have been routed.
     var step: LiveStep?
     /// The rights that all groups were last checked against.
     var policy: Policy?
     var groups: [ObjectIdentifier: SubscriberGroup] = [:]
-    /// The groups by their slots.
+    /// The groups, by the second in which they get their heartbeat.
     var slots: [[ObjectIdentifier: SubscriberGroup]] = Array(repeating: [:], count: LiveQueries.beatSeconds)
     var queries: [SharedQuery.QueryKey: SharedQuery] = [:]
     var followed: [RelationID: FollowedRelation] = [:]
@@ -60,7 +61,7 @@ actor LiveQueries {
         memory = runtime.memory
     }
 
-    /// Begins the loop, unless it runs. It ends when there is no group and no followed relation.
+    /// Starts the loop, unless it is running. The loop ends when there is no group and no followed relation.
     func run(_ given: Sessions) {
         guard sessions == nil else { return }
         sessions = given
@@ -112,7 +113,7 @@ actor LiveQueries {
         former = PreviousResults()
     }
 
-    /// Goes to the newest epoch.
+    /// Takes one step, to the newest committed epoch.
     private func advance() async throws(CoordinationError) {
         var asked: [RelationID] = Array(followed.keys)
         var next: EpochChanges = try await runtime.changes(of: asked, after: step?.pin, upTo: nil)

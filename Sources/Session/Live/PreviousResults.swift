@@ -20,12 +20,12 @@ struct PreviousResults {
     /// What an entry is taken to weigh besides its rows.
     private static let entryBytes: Int = 4 << 10
 
-    /// The oldest first.
+    /// The results of each key, oldest first.
     private var entries: [ResultKey: [PreviousResult]] = [:]
     private var order: ArraySlice<ResultKey> = []
     private var bytes: Int = 0
 
-    /// The newest first.
+    /// The last three results of a key, newest first.
     subscript(key: ResultKey) -> [SharedQuery.QueryContent] { entries[key]?.suffix(3).reversed().map(\.content) ?? [] }
 
     mutating func add(_ content: SharedQuery.QueryContent, as key: ResultKey) {

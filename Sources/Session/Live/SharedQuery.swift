@@ -68,9 +68,10 @@ final class SharedQuery {
 
     let key: QueryKey
     let prepared: PreparedQuery
-    /// The plain views and functions that it names. An expectation can hold these.
+    /// The plain views and functions that the query names. An expectation can hold their rows back.
     let inlined: [RelationID]
-    /// The materialized views whose failed rows could make its rows wrong. It fails while they have any.
+    /// The materialized views whose failed rows could make the query's rows wrong. The query fails while any of them
+    /// has failed rows.
     let completeViews: [RelationID]
     /// The query's present content, or nil until its first run has ended.
     var content: QueryContent?
@@ -78,13 +79,13 @@ final class SharedQuery {
     var entries: [ProbeIndex<SharedQuery>.ListedProbe] = []
     /// Whether a round has taken it. Changes that come meanwhile are looked at afterwards.
     var isRunning: Bool = false
-    /// How long it has taken the last time.
+    /// How long the query's last run took.
     var cost: Duration = .zero
-    /// Set once it is no longer kept up to date. Its subscribers then move to another one.
+    /// Set once the query is no longer kept up to date. Its subscribers then move to another shared query.
     var isRetired: Bool = false
     var failure: SessionError?
     var listeners: [ObjectIdentifier: Listener] = [:]
-    /// The signals of those who wait for it to begin or to catch up.
+    /// The signals of the tasks that wait for the query to begin or to catch up.
     var waiting: [AsyncSignal] = []
     /// How many subscriptions are about to listen.
     var joiners: Int = 0
@@ -92,7 +93,7 @@ final class SharedQuery {
     var runningTask: Task<Void, Never>?
     /// How often its rows have changed.
     var version: Int = 0
-    /// All its rows, for the next subscriber that begins before they change.
+    /// All rows of the query, kept for the next subscriber that begins before they change.
     weak var allRows: LiveChanges?
     var readingAllRows: Task<Result<LiveChanges, SessionError>, Never>?
 
@@ -126,7 +127,7 @@ final class SharedQuery {
 
 /// The changes of a query between two epochs.
 struct QueryUpdate {
-    /// Between these two epochs, its rows are not known.
+    /// The query's rows are not known between these two epochs.
     let after: Epoch
     let epoch: Epoch
     var changes: LiveChanges
@@ -193,7 +194,7 @@ final class Subscriber {
     private(set) var columnsHash: UInt64 = 0
     /// nil until it has begun.
     var listener: Listener?
-    /// The listener that it will have once its first rows, or the difference to them, are known.
+    /// The listener that the subscriber will have once its first rows, or the difference to them, are known.
     var joining: Listener?
     /// Whether rights or definitions have changed since its query was bound.
     var isOutdated: Bool = false
@@ -223,15 +224,15 @@ final class SubscriberGroup {
     /// The client's rights, or nil if nothing restricts the client.
     var rights: Rights?
     var signer: TokenSigner?
-    /// The second of each period in which it gets its heartbeat.
+    /// The second of each heartbeat period in which the group gets its heartbeat.
     let slot: Int
     /// The group's subscribers, in the order in which they joined.
     var subscribers: [Subscriber] = []
-    /// The epoch of its last batch.
+    /// The epoch of the group's last batch.
     var epoch: Epoch = .min
     /// The subscriptions whose last update is older get one with the next batch, even without changes.
     var wantsTokensSince: ContinuousClock.Instant?
-    /// The signals of those who wait for its next batch.
+    /// The signals of the tasks that wait for the group's next batch.
     var waiting: [AsyncSignal] = []
 
     init(_ outbox: LiveOutbox, _ client: Client, slot: Int) {

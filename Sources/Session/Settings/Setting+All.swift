@@ -183,7 +183,7 @@ extension Setting {
             text: { $0.isSuperuser ? "on" : "off" }, change: nil),
     ]
 
-    /// Clients and pools send these.
+    /// The settings that are accepted because clients and connection pools send them.
     private static let accepted: [Setting] =
         [
             "row_security", "check_function_bodies", "synchronize_seqscans", "escape_string_warning", "enable_seqscan",

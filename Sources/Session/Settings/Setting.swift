@@ -10,7 +10,7 @@ package struct Setting: Sendable {
     package let name: String
     package let summary: String
     package var kind: Kind = .string
-    /// The values that it takes, if they are few.
+    /// The valid values, if there are only a few.
     package var choices: [String] = []
     package let text: @Sendable (SessionSettings) -> String
     /// Sets the value, and returns false if it is invalid. nil if the setting cannot be changed.
@@ -68,7 +68,7 @@ package struct Setting: Sendable {
         }
     }
 
-    /// A time. 0 stands for no limit.
+    /// Makes a setting whose value is a time limit. The value 0 means no limit.
     static func limit(
         _ name: String, _ path: any WritableKeyPath<SessionSettings, Duration> & Sendable, _ summary: String
     ) -> Setting {

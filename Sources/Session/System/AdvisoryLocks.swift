@@ -2,7 +2,8 @@ internal import Coordination
 internal import Dataflow
 internal import SQL
 
-/// A lock that means what its clients agree on. It is the lock of a name that no topic can have, so it holds on all nodes.
+/// A lock whose meaning the clients agree on, like PostgreSQL's advisory locks. It is taken like the lock of a table,
+/// but under a name that no topic can have, so it holds on all nodes.
 struct AdvisoryLock {
     let tableLock: TableLock
     /// How often the session must unlock it.
@@ -13,7 +14,7 @@ struct AdvisoryLock {
 extension SQLSession {
     private static let advisoryLocksMax: Int = 1_000
 
-    /// false if another session has it, and this one does not wait.
+    /// Takes an advisory lock. Returns false if another session holds the lock and `waits` is false.
     package func lock(_ name: String, waits: Bool, forTransaction: Bool) async throws(SessionError) -> Bool {
         guard advisoryLocks[name] != nil || advisoryLocks.count < Self.advisoryLocksMax else {
             throw SessionError(

@@ -4,7 +4,8 @@ internal import SQL
 
 /// What `pg_dump` sees. PostgreSQL's catalogue has no place for some of ours.
 extension SQLSession {
-    /// Names what the dump will lack. nil for other clients, and if it is whole.
+    /// Returns a warning that names what a dump will lack. Returns nil if the client is not making a dump, or if the
+    /// dump is complete.
     package func dumpWarning() async throws(SessionError) -> String? {
         guard settings.isDump else { return nil }
         let rights: Rights? = try await backend.caller.rights()

@@ -7,10 +7,11 @@ internal import Synchronization
 /// The schemas `pg_catalog`, `information_schema` and `dataprism`, and the functions that look at the catalog or the
 /// session. The module `SystemTables` has them.
 package protocol SystemSchemas: Sendable {
-    /// What the binder must know of them.
+    /// What the binder must know about the system's tables and functions.
     var objects: SystemObjects { get }
 
-    /// The plan with their rows and values, so that it names none of them any more. It can run as long as the lease is kept.
+    /// Returns the plan with the rows and values of the system's tables and functions filled in, so that it no longer
+    /// names any of them. The plan can run as long as `lease` is kept.
     func fill(_ plan: QueryPlan, in context: SystemContext, _ lease: FunctionLease) async throws(SessionError)
         -> QueryPlan
 }

@@ -7,7 +7,7 @@ struct TemporaryRelations: Sendable {
     @Indirect private var own: Catalog { didSet { isEmpty = own.state.relations.isEmpty } }
     /// Whether there are no temporary relations. It is stored because each prepared query asks.
     private(set) var isEmpty: Bool = true
-    /// What its views read, as it was when they were created.
+    /// The relations that the temporary views read, as they were when the views were created.
     private var inputs: [RelationID: Relation] = [:]
 
     private static let countMax: Int = 1_000
@@ -54,7 +54,7 @@ struct TemporaryRelations: Sendable {
         return catalog
     }
 
-    /// Divides operations into its own and those for the cluster's catalog.
+    /// Divides operations into those on temporary relations and those for the cluster's catalog.
     func split(_ operations: [CatalogOperation]) -> (own: [CatalogOperation], others: [CatalogOperation]) {
         var (mine, others): ([CatalogOperation], [CatalogOperation]) = ([], [])
         for operation in operations {

@@ -30,7 +30,7 @@ package final class RunningStatement {
 
     var givenBytes: Int { given.values.joined().reduce(0) { $0 + $1.byteCount } }
 
-    /// `kept` are those of the `found` rows that it has not changed yet.
+    /// Throws if a MERGE meets a row a second time. `kept` are the `found` rows that the statement has not changed yet.
     func checkRepeats(_ found: Delta, _ kept: Delta) throws(SessionError) {
         guard isMerge, kept.count < found.count else { return }
         throw SessionError(

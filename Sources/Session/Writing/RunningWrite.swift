@@ -39,7 +39,7 @@ final class RunningWrite {
 
     /// The extra state of a write that stands for many runs of a ``RepeatedWrite``.
     struct Repeats {
-        /// A row for each run.
+        /// The arguments, with one row for each run.
         let arguments: Delta
         let conflictUpdate: RepeatedWrite.Steps?
         /// The runs that have written a row, if the statement has ON CONFLICT.
@@ -64,17 +64,17 @@ final class RunningWrite {
     private let uniqueCount: Int
     /// The foreign keys that refer to values which it may remove.
     let referrers: [(key: ForeignKey, values: KeyValues)]
-    /// How many rows of its source it has seen, and how many it has written.
+    /// How many rows of its source the write has seen, and how many it has written.
     var seenCount: Int = 0
     var count: Int = 0
     /// The offsets of the committed rows that ON CONFLICT has found, by the slots of their keys.
     var presentOffsets: [Int32: Int64] = [:]
-    /// What RETURNING is given.
+    /// The rows from which RETURNING is computed.
     var returned: [Delta] = []
     var returnedBytes: Int = 0
     private var waiting: [Batch] = []
     private var waitingBytes: Int = 0
-    /// The oldest first.
+    /// The tasks that are encoding batches, oldest first.
     private var encoding: [Task<Encoded, Never>] = []
 
     /// So many bytes of rows are worth a task.
@@ -136,7 +136,8 @@ final class RunningWrite {
         encoding.append(Task { @concurrent in RunningWrite.encode(batches, table, isLarge: true) })
     }
 
-    /// Notes the rows that it updates or deletes, so that COMMIT can check them. `offsets` are those of their records.
+    /// Notes the rows that the write updates or deletes, so that COMMIT can check them. `offsets` are the offsets of
+    /// their records.
     func note(updated rows: Delta, offsets: Column) {
         let read: Delta = Delta(columns: table.primaryKey.map { rows.columns[$0] } + [offsets], count: rows.count)
         let all: [Int64] = read.offsets(at: read.columns.count - 1)

@@ -22,7 +22,7 @@ package struct AmendedTable: Sendable {
     }
 }
 
-/// What a transaction does to the records of a table without a key. COMMIT makes an amendment of it.
+/// The updates and deletions that a transaction makes in a table without a key. COMMIT turns them into an amendment.
 package struct PendingAmendment {
     package let table: Relation
     package var kind: Amendment.Kind

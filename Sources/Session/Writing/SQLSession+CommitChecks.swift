@@ -3,7 +3,8 @@ package import Dataflow
 internal import Log
 internal import SQL
 
-/// Pushes wait for no transaction, and `ALTER TABLE` waits only for those that have a lock. So COMMIT checks that its rows still fit.
+/// Pushes wait for no transaction, and `ALTER TABLE` waits only for transactions that hold a lock. So COMMIT checks
+/// that the transaction's rows still fit their tables.
 extension SQLSession {
     func checkRows(of ended: Transaction, _ catalog: Catalog) throws(SessionError) {
         for (id, known) in ended.work.rules {

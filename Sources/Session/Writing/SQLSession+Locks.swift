@@ -4,7 +4,7 @@ internal import Dataflow
 internal import Log
 internal import SQL
 
-/// How a transaction reads: under its lock, and with its own rows.
+/// How a transaction reads a table: under the table's lock, and together with its own uncommitted rows.
 extension SQLSession {
     /// Takes the locks that a query asks for. Returns the transaction's changes of the tables that it reads.
     func prepare(toRead relations: [RelationID], for plan: QueryPlan) async throws(SessionError) -> [RelationID:

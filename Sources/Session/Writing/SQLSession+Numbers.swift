@@ -42,7 +42,7 @@ extension SQLSession {
             ? filled(Int16.self) : column.type == .integer ? filled(Int32.self) : filled(Int64.self)
     }
 
-    /// A table that takes the place of another one goes on with its numbers.
+    /// Lets the new version of a table continue the sequences of the version that it replaces.
     func continueNumbers(in new: Deployment, _ open: Transaction) async throws(SessionError) {
         guard let old: RelationID = new.succeeds else { return }
         var numbers: [String: Int64] = open.work.numbers[old] ?? [:]

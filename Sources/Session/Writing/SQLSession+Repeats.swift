@@ -62,7 +62,8 @@ extension SQLSession {
         }
     }
 
-    /// The key by which each run finds its row. nil if it does not matter whether two runs meet the same.
+    /// Returns the key by which each run finds its row, or nil if it does not matter whether two runs meet the same
+    /// row.
     private func keys(of write: RepeatedWrite, _ plan: WritePlan, _ arguments: Delta, clock: Int64)
         throws(SessionError) -> [Column]?
     {
@@ -79,7 +80,7 @@ extension SQLSession {
         }
     }
 
-    /// Cuts the rows before each one whose key has come since the last cut. A key with a NULL equals no other.
+    /// Splits the runs into ranges in which no key occurs twice. A key with a NULL equals no other key.
     private static func runsWithoutRepeats(of key: [Column]?, count: Int) -> [Range<Int>] {
         guard let key else { return [0..<count] }
         let table = KeyTable(encoder: KeyEncoder(types: key.map(\.type), equality: .sql))
@@ -93,7 +94,7 @@ extension SQLSession {
         return zip(starts, starts.dropFirst() + [count]).map { $0..<$1 }
     }
 
-    /// Runs it as one statement, for arguments that meet no row twice.
+    /// Executes all runs of a repeated write as one statement. The arguments must meet no row twice.
     private func execute(
         _ repeated: RepeatedWrite, _ plan: WritePlan, _ arguments: Delta, key: [Column]?, in open: Transaction
     ) async throws(SessionError) -> [StatementResult] {
@@ -131,7 +132,7 @@ extension SQLSession {
         }
     }
 
-    /// No client gets it: the statements then run one by one.
+    /// This error never reaches a client: the session answers it by running the statements one by one.
     private static let dependsOnOrder = SessionError(
         .execution, .internalError, "the result of these statements may depend on their order")
 }

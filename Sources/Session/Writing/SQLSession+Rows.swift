@@ -4,7 +4,8 @@ internal import Log
 internal import Reading
 internal import SQL
 
-/// What becomes of each row of a write: its numbers, its constraints, and the row that has its key.
+/// The steps that each written row goes through: it gets its numbers, is checked against the constraints, and meets the
+/// existing row with its key.
 extension SQLSession {
     private typealias KeyStatus = TransactionTable.KeyStatus
 
@@ -52,7 +53,7 @@ extension SQLSession {
         try await update(present, with: excluded, write)
     }
 
-    /// DO UPDATE, for pairs of rows.
+    /// Carries out ON CONFLICT DO UPDATE for pairs of an existing row and a proposed one.
     private func update(_ present: Delta, with excluded: Delta, _ write: RunningWrite) async throws(SessionError) {
         guard case .update(let update)? = write.plan.conflict, let query: WritePlan.Query = update.query else { return }
         guard present.count == excluded.count else { throw Self.deletedMeanwhile }

@@ -290,7 +290,7 @@ extension SQLSession {
     private static let noCopy: SessionError = SessionError(.statement, .invalidTransactionState, "no COPY is under way")
 }
 
-/// A `COPY … FROM`. It is a class because it is large, and most sessions have none.
+/// The state of a running `COPY … FROM`. It is a class because it is large, and most sessions have none.
 final class RunningCopy {
     let write: RunningWrite
     let rules: RowRules

@@ -27,7 +27,8 @@ final class TransactionTable {
     /// Whether no committed row counts, so that an unknown key is absent. nil if nobody has looked.
     var isEmptied: Bool?
 
-    /// Own rows have no offsets yet. They come after all others.
+    /// Uncommitted rows have no offsets yet. They get offsets from this value on, so that they come after all committed
+    /// rows.
     static let firstOffset: Int64 = 1 << 62
 
     init(_ schema: TableSchema, isNew: Bool) {

@@ -16,7 +16,7 @@ struct Eraser: Sendable {
     private var services: CorrectionServices { sessions.services }
     /// The table whose records are erased, or nil if it has been dropped meanwhile.
     private var table: Relation? { catalog.servingTable(of: erasure.topic) }
-    /// How long it waits for sinks to write the deletions.
+    /// How long a step waits for sinks to write the deletions.
     private static let waitLimit: Duration = .seconds(15)
 
     init(

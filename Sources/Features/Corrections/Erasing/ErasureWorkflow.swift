@@ -27,12 +27,12 @@ struct ErasureWorkflow: Workflow {
 
     /// What one attempt has done and found.
     struct Attempt: Sendable {
-        /// The erasure's records, by what they are. The tombstones that it has written are among them.
+        /// The erasure's records, by kind. They include the tombstones that the erasure has written.
         var found: (all: OffsetSet, rows: OffsetSet, tombstones: OffsetSet)?
         var hasReplacedSnapshots: Bool = false
-        /// The texts in the rows.
+        /// The texts that occur in the erased rows.
         var texts: Set<String> = []
-        /// Why it must run again.
+        /// The reasons why the attempt must be repeated.
         var reasons: [String] = []
     }
 
@@ -70,7 +70,8 @@ struct ErasureWorkflow: Workflow {
     /// The pause between attempts may grow long, because each attempt makes snapshots.
     var pauseMax: Duration { .seconds(600) }
 
-    /// So long, in microseconds, the client is not told what holds it up. Readers of snapshots are mostly soon done.
+    /// For this many microseconds, the client is not told what holds the erasure up, because readers of snapshots
+    /// usually finish soon.
     private static let timeout: Int64 = 14_000_000
 
     mutating func advance(_ record: ErasureRecord, _ catalog: Catalog, _ version: Int64) async throws(SessionError)

@@ -24,7 +24,7 @@ struct RecordSearch: Sendable {
         var all: OffsetSet { OffsetSet(joining: [rows, others].map { OffsetSet(offsets: $0) }) }
     }
 
-    /// A record of a key.
+    /// One record of a key, which is one version of that key's row.
     private struct Version {
         let partition: Int
         let offset: Int64
@@ -75,7 +75,8 @@ struct RecordSearch: Sendable {
         return found
     }
 
-    /// Adds the records that pass the condition, and the refused ones that have its texts. Returns the keys of the former.
+    /// Adds the records that meet the condition, and the refused records that contain its texts. Returns the keys of
+    /// the records that meet the condition.
     private func addMatches(in period: KeyPeriod, to found: inout Found, _ services: CorrectionServices) async throws
         -> Set<[UInt8]>
     {
@@ -325,7 +326,7 @@ struct RecordSearch: Sendable {
         }
     }
 
-    /// "Ann" is not in "Anna".
+    /// Whether the record contains `word` as a whole word. For example, "Ann" is not found in "Anna".
     static func has(word: String, _ record: String) -> Bool {
         record.ranges(of: word).contains { place in
             [record[..<place.lowerBound].last, record[place.upperBound...].first].allSatisfy {
@@ -408,7 +409,7 @@ extension OffsetSet {
 }
 
 extension Delta {
-    /// The texts in its rows, in lower case. Shorter ones would be found everywhere.
+    /// The texts in these rows, in lower case. Very short texts are left out, because they would be found everywhere.
     package var texts: [String] {
         columns.filter { [.text, .jsonb, .json].contains($0.type.element ?? $0.type) }.flatMap { column in
             (0..<count).flatMap { column.datum(at: $0).texts }

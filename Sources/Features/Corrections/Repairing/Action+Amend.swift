@@ -4,7 +4,8 @@ internal import Log
 internal import SQL
 internal import Session
 
-/// Amendments: a new version of a table that has them, and new versions of all that reads it.
+/// An amendment is carried out like a release: the table gets a new version that has the amendment, and so does each
+/// relation that reads the table.
 extension Action.Context {
     /// If an amendment changes more records than this, views are rebuilt completely instead of only for the changed
     /// keys.
@@ -17,7 +18,7 @@ extension Action.Context {
         return ([told] + (try await drafts.rebuild(draft, self))).filter { !$0.isEmpty }.joined(separator: " ")
     }
 
-    /// The table with one more amendment, if there is room for it.
+    /// Numbers an amendment, and adds it to the table. Throws if the table would exceed the limits on amendments.
     func numbered(_ given: Amendment, of table: Relation) async throws(SessionError) -> AmendedTable {
         var new: Amendment = given
         (new.time, new.user) = (WallClock.microseconds, given.user ?? rights?.user)

@@ -7,7 +7,8 @@ internal import SQL
 internal import Session
 internal import Synchronization
 
-/// What the statements about a table's dead letters have in common. Each closes the letters that it names.
+/// The parsing and binding that RETRY, CORRECT, DISMISS and BACKFILL have in common. Each of these statements closes
+/// the dead letters that it names.
 struct LetterOrder: Sendable {
     let kind: Amendment.Kind
     var table: NameSyntax
@@ -281,7 +282,7 @@ struct Backfill: CustomStatement {
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement { try order.bind(binder) }
 }
 
-/// Takes an amendment back.
+/// The statement `UNDO AMENDMENT`, which takes an amendment of a table back.
 struct UndoAmendment: CustomStatement {
     static let form: String = "UNDO AMENDMENT number OF table"
     private let number: Int

@@ -86,7 +86,7 @@ struct Replay: CustomStatement {
         }
     }
 
-    /// The list of releases has it, so that no release of these views runs meanwhile.
+    /// Records the replay in the list of releases, so that no release of these views runs meanwhile.
     private static func begin(
         _ view: Relation, _ views: [RelationID], _ context: Action.Context, _ catalog: Catalog, _ version: Int64
     )

@@ -7,7 +7,8 @@ internal import Session
 /// itself. If it fails, this workflow takes the remaining ones, and reads from the journal which slice was being
 /// replayed.
 struct ReplayWorkflow: Workflow {
-    /// So long a record may be without a replay, before its client has asked for that or after it is done.
+    /// How long a record may exist without a running replay: before its client has started the replay, or after the
+    /// replay is done.
     private static let timeout: Duration = .seconds(5)
     private static let interval: Duration = .seconds(1)
 

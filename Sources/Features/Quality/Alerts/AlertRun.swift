@@ -140,7 +140,8 @@ package struct AlertRun {
             + "WHERE status <> 'resolved' OR ends_at < \(Self.time(old)) ORDER BY id"
     }
 
-    /// The statements that bring the table up to date. If it `isBlind`, a row may be missing although its trouble goes on.
+    /// Returns the statements that bring the alert's table up to date. If `isBlind` is set, `found` may lack a row
+    /// although that row's problem continues.
     private func changes(of stored: [[Datum]], for found: [String: Finding], isBlind: Bool) -> [String] {
         let (name, now): (String, Int64) = (SQLText.typed(table), WallClock.microseconds)
         var states: [String: AlertStep.State] = [:]

@@ -22,7 +22,8 @@ package struct HistoryLine: Sendable {
         return formerName == nil ? "changed" : "renamed"
     }
 
-    /// The SQL of one side. It names the owner only if the change has given the object another one.
+    /// Returns the SQL of the definition before or after the change. The SQL names the owner only if the change has
+    /// given the object another owner.
     private func sql(_ state: DefinitionChange.State?) -> String? {
         guard let state, let old = definition.before, let new = definition.after, old.owner != new.owner else {
             return state?.sql
@@ -62,7 +63,7 @@ package struct History: Sendable {
         }
     }
 
-    /// What has become of an object.
+    /// What has become of an object since a change.
     private struct Disposition {
         let isVisible: Bool
         let presentName: String?
@@ -128,7 +129,8 @@ package struct History: Sendable {
         return dispositions
     }
 
-    /// The visible lines of one change. `dispositions` is by the names after the change, and becomes that by the names before it.
+    /// Returns the lines of one change that the client may see. On entry, `dispositions` is keyed by the names after
+    /// the change; on return, by the names before it.
     private func lines(of parts: [HistoryRecord], _ catalog: CatalogState, _ dispositions: inout [Name: Disposition])
         -> [HistoryLine]
     {

@@ -7,7 +7,7 @@ package import Session
 /// Selects earlier definitions from the history, so that they can be released again. Such a release behaves like that
 /// of a text without a file: it drops no relation, and each harmful effect needs consent.
 package struct PreviousDefinitions: Sendable {
-    /// The number of a change.
+    /// The number of the change in the history whose definitions are selected.
     var change: Int64?
     /// Whether the definitions are those before that change.
     var isBefore: Bool = false
@@ -16,7 +16,8 @@ package struct PreviousDefinitions: Sendable {
 
     private typealias State = DefinitionChange.State
 
-    /// The draft that brings them back, each with the settings under which it was read. Relations keep their present names.
+    /// Returns the draft that restores the selected definitions, each with the settings under which it was first read.
+    /// Relations keep their present names.
     func draft(of change: Int64, _ options: ReleaseOptions, for releaser: Releaser) async throws(SessionError)
         -> ReleaseDraft
     {
@@ -175,7 +176,8 @@ package struct PreviousDefinitions: Sendable {
 }
 
 extension ReleaseOptions {
-    /// The draft of a request: that of its text, or that of the former definitions which it names instead.
+    /// Returns the draft of a request: either that of its text, or that of the earlier definitions which the request
+    /// names instead of a text.
     package func draftOfRequest(_ text: String, for releaser: Releaser) async throws(SessionError) -> ReleaseDraft {
         guard let change: Int64 = former.change else { return try draft(text, for: releaser) }
         guard text.isEmpty, file == nil, schema == nil else {
@@ -197,7 +199,7 @@ extension ReleaseOptions {
     /// The options that say why a release is made, or which former definitions it contains.
     package static let ofHistory: [String] = ["message", "commit", "change", "side", "relation"]
 
-    /// Sets one of ``ofHistory``. Returns what a valid value is, if this one is none.
+    /// Sets one of the options in ``ofHistory``. If the value is invalid, returns a description of the valid values.
     mutating func set(ofHistory name: String, to value: String) -> String? {
         switch name {
         case "message":

@@ -3,7 +3,8 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-/// Lists the newest lines of the history. Unlike a query of `dataprism.changes`, it reads no more than it needs.
+/// The statement `SHOW CHANGES`, which lists the newest lines of the history. Unlike a query of `dataprism.changes`, it
+/// reads no more of the history than it needs.
 struct ShowChanges: CustomStatement {
     static let form: String = "SHOW CHANGES [OF name] [AT change] [LIMIT n]"
     private let name: String?

@@ -63,7 +63,8 @@ extension Releaser {
         return whole.text
     }
 
-    /// A source stays in its family if its table is gone, or its database does not answer. So no rows are dropped for that.
+    /// Adds the members of the draft's `CREATE SOURCES` and `CREATE SINKS` statements to the draft. A source stays in
+    /// its family even if its table is gone or its database does not answer, so that neither drops any rows.
     func addFamilies(to draft: inout ReleaseDraft, _ catalog: Catalog) async throws(SessionError) {
         let families: [any CustomStatement] = Swift.exchange(&draft.families, with: [])
         for case let statement as CreateSources in families {

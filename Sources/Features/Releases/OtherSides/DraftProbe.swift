@@ -8,7 +8,7 @@ internal import Session
 /// as they would be after the release, and acts with the rights of the release's client.
 struct DraftProbe {
     let rights: Rights?
-    /// Why some were not compared.
+    /// The reasons why some relations were not compared.
     private(set) var notes: [String] = []
     /// Instead of notes, for connections that the draft changes.
     private(set) var findings: [Release.Finding] = []

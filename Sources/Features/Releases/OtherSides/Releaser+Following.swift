@@ -4,7 +4,8 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-/// What becomes of the changes of a source's other side: a release of those that may pass, and why the others wait.
+/// The decision about the schema changes in a source's external system: a release of the changes that the source may
+/// follow now, and the reasons why the others wait.
 struct Following {
     /// The release of the changes that may be followed now, or nil if there are none.
     var draft: ReleaseDraft?
@@ -42,7 +43,8 @@ struct Following {
         return (parts + advice(for: table)).joined(separator: ". ")
     }
 
-    /// The ways to go on, the harmless ones first. It gives no statement that accepts a loss while there is another way.
+    /// Returns the ways to go on, the harmless ones first. No statement that accepts a loss is offered while there is
+    /// another way.
     private func advice(for table: Relation) -> [String] {
         let source: String = "ALTER SOURCE \(SQLText.typed(table))"
         let added: [String] = waiting.filter { $0.kind == .added }.map { SQLText.typed($0.column.name) }
@@ -211,7 +213,8 @@ extension Releaser {
         return findings
     }
 
-    /// Other releases build their other versions again. Those that cannot must end.
+    /// Returns a finding for each other release that this plan would end, because that release's inactive versions
+    /// cannot be built again.
     private func rivalFindings(of plan: ReleasePlan, _ table: Relation, _ catalog: Catalog) -> [Release.Finding] {
         catalog.rivals(of: plan.release).filter { other in
             other.awaitsUser && !other.yields
@@ -227,7 +230,8 @@ extension Releaser {
         }
     }
 
-    /// What a source tells of its other side, or what its registry has now. Those that a release has dealt with are left out.
+    /// Returns the schema changes that the source has reported, or that its schema registry has now. Changes that a
+    /// release has already dealt with are left out.
     func changes(of table: Relation, told: [SchemaChange]?, _ catalog: Catalog) async throws(ConnectorError)
         -> [SchemaChange]
     {

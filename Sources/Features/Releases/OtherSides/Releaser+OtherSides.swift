@@ -6,17 +6,18 @@ internal import Session
 
 /// Compares a file with the tables that its sources read, and with those that its sinks write.
 extension Releaser {
-    /// A source that serves, and how its other side differs from it.
+    /// A running source, and how the schema in its external system differs from it.
     private struct Source {
         let table: Relation
         /// The index of the source's statement in the draft.
         let place: Int
         let findings: Findings
-        /// Whether the file leaves its columns to the other side.
+        /// Whether the file names no columns for the source, so that the external system decides them.
         let isOpen: Bool
     }
 
-    /// The draft with what it finds there among its effects. Sources that name no columns get those that they need.
+    /// Compares the draft's sources and sinks with their external systems, and returns the draft with the differences
+    /// added to its effects. Sources that name no columns get the columns that they need.
     func comparedWithOtherSides(_ given: ReleaseDraft, _ catalog: Catalog) async throws(SessionError) -> ReleaseDraft {
         guard given.terms != nil, given.copySchema == nil else { return given }
         var draftProbe = try await DraftProbe(self, given, catalog)
@@ -49,7 +50,8 @@ extension Releaser {
         return draft
     }
 
-    /// The first that compiles: the draft with the changed columns, with the new ones too, or as it is.
+    /// Returns the first of three drafts that compiles: the one with the changed columns, the one with the new columns
+    /// too, or the given one.
     private func following(_ sources: [Source], _ given: ReleaseDraft, _ catalog: Catalog) async throws(SessionError)
         -> (ReleaseDraft, ReleasePlan)
     {
@@ -159,7 +161,7 @@ extension Release.Finding {
 }
 
 extension TableSchema {
-    /// What messages call the table or the topic that it reads.
+    /// The name that messages use for the external table or topic that this source reads.
     var otherSide: String {
         if let place: String = options["table"] ?? options["folder"] ?? options["path"] { return place }
         return options["format"] == nil ? name : "the schema of \(topic)"

@@ -114,8 +114,8 @@ extension Release {
         keep = ReleaseDraft(source: source, tag: "").keep
     }
 
-    /// The last of a transaction's releases, with the members of all. Each leads from the version before the transaction to
-    /// the one after it.
+    /// Joins the releases of one transaction into the last of them. Each member then leads from the version before the
+    /// transaction to the version after it.
     fileprivate init?(joining releases: [Release]) {
         guard let last: Release = releases.last else { return nil }
         self = last

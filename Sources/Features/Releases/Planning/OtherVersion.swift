@@ -17,7 +17,8 @@ package struct OtherVersion: Sendable {
         }.sorted { $0.relation.sequence < $1.relation.sequence }
     }
 
-    /// What leads from the versions that serve to these. Sinks are only text in a release, so it leaves them out.
+    /// Returns the draft that leads from the serving versions to the inactive ones. Sinks are left out, because a
+    /// release stores only their text.
     package func draft(_ catalog: Catalog) -> ReleaseDraft {
         var draft: ReleaseDraft = ReleaseDraft(source: release.source, tag: "")
         draft.addsAtOnce = false
@@ -47,7 +48,8 @@ package struct OtherVersion: Sendable {
         return draft
     }
 
-    /// The change that brings them back. nil if the plan of the draft has other relations than these.
+    /// Returns the operations that restore the inactive versions, or nil if the plan has other relations than
+    /// ``members``.
     package func restoring(_ plan: ReleasePlan) -> [CatalogOperation]? {
         guard Set(plan.versions.map(\.new.relation.name)) == Set(members.map(\.version.name)) else { return nil }
         var record: Release = release

@@ -221,7 +221,8 @@ struct ReleaseChanges {
         return catalog.relations(of: file?.relations ?? []).filter { !kept.contains($0.name) }
     }
 
-    /// The new statements that are one of these relations under another name, by their places.
+    /// Finds the new statements that define one of the `gone` relations under another name. The result is keyed by the
+    /// statement's index.
     private func renames(among gone: [Relation]) -> [Int: Relation] {
         var found: [Int: Relation] = [:]
         // The catalog with the renames that were found so far, because later statements use the new names.
@@ -246,7 +247,8 @@ struct ReleaseChanges {
         return found
     }
 
-    /// Tables that take each other's names are renamed, if each says the same as another did or names its topic.
+    /// Finds tables that take each other's names. They count as renamed if each statement says what the other table's
+    /// did, or names that table's topic.
     private mutating func findSwaps() {
         var open: [Int: Relation] = [:]
         for (place, new) in written.enumerated() where new.kind == .table && new.statement.replaces == nil {
@@ -381,7 +383,8 @@ struct ReleaseChanges {
         items += others
     }
 
-    /// The relations whose readers get other rows, because an expectation with `EXCLUDE` comes, changes or is among those that `go`.
+    /// Returns the relations whose readers get other rows, because an expectation with `EXCLUDE` is added, changes, or
+    /// is among those in `going`.
     private func refiltered(_ named: Catalog, _ going: Set<RelationID>) -> Set<RelationID> {
         var (ids, going): (Set<RelationID>, Set<RelationID>) = ([], going)
         for new in written where new.kind == .expectation || new.old?.expectation != nil {
@@ -397,10 +400,10 @@ struct ReleaseChanges {
 }
 
 extension Relation {
-    /// Gives it a name for the moment, so that another relation can take its own.
+    /// The operation that gives the relation a temporary name, so that another relation can take its real one.
     var freeingName: CatalogOperation { .bind(id, name: "renamed.\(id.rawValue)", statement: statement) }
 
-    /// Gives it this name, and leaves its statement as it is.
+    /// Returns the operation that gives the relation this name, and leaves its statement as it is.
     fileprivate func taking(_ name: NameSyntax) -> CatalogOperation {
         .move(id, schema: name.qualifier ?? Namespace.standard, name: name.name, statement: statement)
     }

@@ -95,7 +95,8 @@ extension ReleaseExchange {
             + droppedCopies.map { ReleaseEffect("drop:\($0)", "\"\($0)\" is dropped until its copy is applied again") }
     }
 
-    /// The names of the tables below a relation that its other version does not read. Empty if there are none.
+    /// Lists the tables that `new` reads, directly or indirectly, and that `old` does not. The text is empty if there
+    /// are none.
     package func newTables(of new: Relation, after old: Relation) -> String {
         let known: [String?] = before.below(old).map(\.schema?.topic)
         return catalog.below(new).filter { $0.schema != nil && !known.contains($0.schema?.topic) }

@@ -164,7 +164,8 @@ package struct ReleaseExchange: Sendable {
         release.members[place].new?.stopped = sink
     }
 
-    /// Others may drop what they have built on the release's relations. It goes on without that.
+    /// Removes the members that were only to be rebuilt and have been dropped meanwhile. Other users may drop what they
+    /// have built on the release's relations, and the release goes on without it.
     private mutating func forgetDroppedFollowers() {
         for (place, member) in release.members.enumerated().reversed() where member.change == .follows {
             guard case (let standing, let serving?) = release.sides(of: member) else { continue }
@@ -301,7 +302,8 @@ package struct ReleaseExchange: Sendable {
         }
     }
 
-    /// What was done to a relation while its other version was inactive. Its grants are the fold's work.
+    /// Carries over what was changed on a relation while its other version was inactive, such as its owner and comment.
+    /// Grants are not handled here: they move when the change is applied to the cluster's state.
     private mutating func handOver(from old: Relation, to new: Relation) {
         if old.owner != new.owner { add([.own(new.id, owner: old.owner)]) }
         if old.comment != new.comment { add([.comment(new.id, .whole, text: old.comment)]) }

@@ -19,7 +19,7 @@ package struct ReleasePlan: Sendable {
     package private(set) var release: Release
     /// The operations that must come first: new schemas and connections.
     package private(set) var prelude: [CatalogOperation] = []
-    /// Sinks come last.
+    /// The new versions, with the sinks last.
     package private(set) var versions: [Version] = []
     /// What the file's comments and indexes change.
     package private(set) var additions: [CatalogOperation] = []
@@ -348,7 +348,8 @@ package struct ReleasePlan: Sendable {
         return prelude + draft.operations + opening + creates.map(CatalogOperation.create) + [.release(record)]
     }
 
-    /// A new version as it is built beside the one that serves.
+    /// Returns a new version in the form in which it is built beside the serving one: inactive, and in the release's
+    /// schema.
     func standing(_ version: Version) -> Deployment {
         var new: Deployment = version.new
         new.relation.setInactive(InactiveVersion(draft.role, serving: version.old?.id), in: schema)
@@ -378,7 +379,8 @@ package struct ReleasePlan: Sendable {
         return (prelude + draft.operations + opening + exchange.operations, exchange)
     }
 
-    /// A new version that says which history it will lack, as it does once it is in the control log. Effects are judged by that.
+    /// Returns a new version that says which history it will lack, as it will once it is in the control log. The
+    /// release's effects depend on that.
     private func withHistory(_ given: Deployment) -> Deployment {
         var new: Deployment = given
         new.relation.since = after[new.relation.id]?.since
@@ -416,7 +418,8 @@ extension Relation {
         return indexes.map(\.name).first(where: lost.contains)
     }
 
-    /// Takes over what was added to the old version after its CREATE statement. Returns what it cannot take.
+    /// Takes over what was added to the old version after its CREATE statement, such as comments. Returns a note for
+    /// each thing that cannot be taken over.
     mutating func inherit(from old: Relation, isSame: Bool) -> [String] {
         comment = old.comment
         columnComments = nil
