@@ -221,7 +221,7 @@ package actor SQLSession {
             var result = Self.explanation(
                 lines.options.rows(
                     PlanText.lines(lines.lines, statistics)
-                        + (await backend.maintenance(of: relations, catalog.limited(to: rights)))))
+                        + (await backend.maintenance(of: relations, catalog, rights))))
             result.epoch = answered.epoch
             result.frontier = answered.frontier
             result.stoppedTables = answered.stoppedTables

@@ -140,13 +140,28 @@ package struct SessionBackend: Sendable {
     }
 
     /// What the operators of views have done, as lines for EXPLAIN ANALYZE.
-    func maintenance(of relations: [RelationID], _ catalog: Catalog) async -> [String] {
+    ///
+    /// A line ends with the operator's part of the SQL if the client may see the definition of the operator's view.
+    func maintenance(of relations: [RelationID], _ catalog: Catalog, _ rights: Rights?) async -> [String] {
         let facts = await runtime.operators(of: relations)
         let nodes = facts.nodes == 1 ? "" : " on \(facts.nodesAnswered) of \(facts.nodes) nodes"
-        return relations.flatMap { name -> [String] in
-            guard let parts = facts.views[name], !parts.isEmpty else { return [] }
-            return ["Maintaining \(catalog.name(of: name))\(nodes), since its operators were installed:"]
-                + parts.map { "  \($0.id.rawValue) \($0.kind): \(PlanText.description($0))" }
+        let graph: [OperatorID: GraphNode] = Dictionary(catalog.state.nodes.map { ($0.id, $0) }) { first, _ in first }
+        let visible: Catalog = catalog.limited(to: rights)
+        var text = OperatorText(visible, nodes: graph)
+        var lines: [String] = []
+        for view in relations {
+            guard let parts = facts.views[view], !parts.isEmpty else { continue }
+            lines.append("Maintaining \(visible.name(of: view))\(nodes), since its operators were installed:")
+            for part in parts {
+                var line: String = "  \(part.id.rawValue) \(part.kind): \(PlanText.description(part))"
+                if let owner: RelationID = graph[part.id]?.owner, rights?.allows(.steer(owner), in: catalog) != false,
+                    let sql: String = text.part(of: part.id)
+                {
+                    line += "; SQL: \(sql)"
+                }
+                lines.append(line)
+            }
         }
+        return lines
     }
 }

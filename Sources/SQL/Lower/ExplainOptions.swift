@@ -8,6 +8,8 @@ package struct ExplainOptions: Sendable {
     var isAnalyze: Bool = false
     /// Whether the first line ends with an estimate. nil if the statement does not say.
     var showsCosts: Bool?
+    /// Whether the plan of a view may read equal operators of other views. `SHARING false` shows all of its steps.
+    var allowsSharing: Bool = true
     var format: Format = .text
 
     /// These are accepted, and add nothing to a plan here.
@@ -32,13 +34,18 @@ package struct ExplainOptions: Sendable {
             }
             return format = known
         }
-        guard Self.idle.contains(option.name) || ["analyze", "analyse", "costs"].contains(option.name) else {
+        guard Self.idle.contains(option.name) || ["analyze", "analyse", "costs", "sharing"].contains(option.name) else {
             throw Failure(.syntaxError, "unrecognized EXPLAIN option \"\(option.name)\"", at: option.location)
         }
         guard let flag: Bool = option.flag else {
             throw Failure(.syntaxError, "\(option.name) requires a Boolean value")
         }
-        if option.name == "costs" { showsCosts = flag } else if option.name.hasPrefix("analy") { isAnalyze = flag }
+        switch option.name {
+        case "analyze", "analyse": isAnalyze = flag
+        case "costs": showsCosts = flag
+        case "sharing": allowsSharing = flag
+        default: break
+        }
     }
 
     /// The rows of the answer for the lines of a plan.

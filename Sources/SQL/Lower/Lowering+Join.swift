@@ -174,10 +174,45 @@ extension Lowering {
         if let condition = join.condition {
             title += " where \(ExpressionText.describe(condition, left.names + right.names))"
         }
-        let kept = [
+        var kept = [
             join.constant == .right ? "not kept" : expiryText(join.leftExpiry, left.names),
             join.constant == .left ? "not kept" : expiryText(join.rightExpiry, right.names),
         ]
+        if let (side, table) = lookedUpSide(of: join, left, right) {
+            kept[side == .left ? 0 : 1] = "looked up in \(catalog.name(of: table))"
+        }
         return "\(title); left \(kept[0]), right \(kept[1])"
+    }
+
+    /// The side of a join that keeps no rows, because the join finds them in a table by that table's primary key.
+    ///
+    /// The workers make this choice when they install the join, in `Worker.bindLookup`. This function repeats their
+    /// rule for EXPLAIN, so the two must change together.
+    private func lookedUpSide(of join: OperatorKind.Join, _ left: Lowered, _ right: Lowered)
+        -> (side: OperatorKind.Join.Side, table: RelationID)?
+    {
+        guard mode == .maintained, join.constant == nil, join.range == nil, join.nullSafe.isEmpty else { return nil }
+        if !join.kind.tracksRight, join.rightExpiry == nil,
+            let table: RelationID = keyedTable(behind: right, by: join.rightKeys)
+        {
+            return (.right, table)
+        }
+        guard !join.kind.tracksLeft || join.onlyCountsRows(of: right.types), join.leftExpiry == nil else { return nil }
+        return keyedTable(behind: left, by: join.leftKeys).map { (side: .left, table: $0) }
+    }
+
+    /// The table of which `side` only selects columns, if the side's columns `key` are that table's primary key.
+    private func keyedTable(behind side: Lowered, by key: [Int]) -> RelationID? {
+        var columns: [Int] = key
+        var id: OperatorID = side.id
+        while let node: GraphNode = self[id] {
+            if case .upsert(let own, _) = node.kind { return !key.isEmpty && columns == own ? node.owner : nil }
+            guard case .project(let values) = node.kind else { return nil }
+            let chosen: [Int] = values.compactMap(\.columnIndex)
+            guard chosen.count == values.count else { return nil }
+            columns = columns.map { chosen[$0] }
+            id = node.inputs[0]
+        }
+        return nil
     }
 }

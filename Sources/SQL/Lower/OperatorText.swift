@@ -62,6 +62,57 @@ package struct OperatorText {
         return text.isEmpty ? nil : Self.cut(text)
     }
 
+    /// The part of a view's SQL that an operator computes, as `EXPLAIN ANALYZE` and `EXPLAIN WHY` show it.
+    ///
+    /// Unlike ``sql(of:column:)``, it also covers operators that have no clause of their own, such as the indexes and
+    /// lookups of a join of many tables. It returns nil for an operator that only collects rows, such as a union.
+    package mutating func part(of id: OperatorID) -> String? {
+        guard let node: GraphNode = nodes[id] else { return nil }
+        let inputs: [[String]] = node.inputs.map { names(of: $0) }
+        let first: [String] = inputs.first ?? []
+        let last: [String] = inputs.last ?? []
+        let origin: String = node.inputs.last.flatMap { relation(behind: $0) }.map { "\($0) " } ?? ""
+        func equalities(_ left: [Int], _ right: [Int]) -> String {
+            zip(left, right).map { "\(Self.list([$0], first)) = \(Self.list([$1], last))" }.joined(separator: " AND ")
+        }
+        let text: String?
+        switch node.kind {
+        case .project: text = "SELECT " + names(of: id).joined(separator: ", ")
+        case .exchange(let key, _): text = key.isEmpty ? nil : "by (\(Self.list(key, first)))"
+        case .index(let key), .upsert(let key, _): text = "\(origin)by (\(Self.list(key, first)))"
+        case .versions(let versions): text = "\(origin)FOR SYSTEM_TIME, by (\(Self.list(versions.key, first)))"
+        case .lookup(let lookup): text = "JOIN \(origin)ON \(equalities(lookup.join.leftKeys, lookup.join.rightKeys))"
+        case .asOf(let join) where node.kind.isLookup:
+            let time: String = Self.list([join.leftTime], first)
+            text = "JOIN \(origin)FOR SYSTEM_TIME AS OF \(time) ON \(equalities(join.leftKeys, join.rightKeys))"
+        case .topN(let top):
+            let clauses: [String?] = [sql(of: id), top.limit < Int.max ? "LIMIT \(top.limit)" : nil]
+            text = clauses.compactMap { $0 }.joined(separator: " ")
+        case .session(let session):
+            let gap: String = TextFormat.string(.interval(Interval(microseconds: session.gap)))
+            let key: String =
+                session.partitionBy.isEmpty ? "" : " PARTITION BY \(Self.list(session.partitionBy, first))"
+            text = "session(\(Self.list([session.time], first)), '\(gap)')\(key)"
+        case .temporal(let temporal):
+            text = "WHERE \(Self.list(Set(temporal.bounds.map(\.column)).sorted(), first)) is compared with now()"
+        default: text = sql(of: id)
+        }
+        return text.flatMap { $0.isEmpty ? nil : Self.cut($0) }
+    }
+
+    /// The name of the table or view whose rows reach an operator without being joined or grouped on the way.
+    private func relation(behind id: OperatorID) -> String? {
+        var next: OperatorID? = id
+        while let node: GraphNode = next.flatMap({ nodes[$0] }) {
+            switch node.kind {
+            case .source, .upsert, .view: return catalog.name(of: node.owner)
+            case .project, .filter, .exchange, .index, .records, .versions: next = node.inputs.first
+            default: return nil
+            }
+        }
+        return nil
+    }
+
     mutating func names(of id: OperatorID) -> [String] {
         if let names: [String] = known[id] { return names }
         // Inputs have lower ids. A loop needs no deep stack for a long chain of them.
@@ -95,6 +146,8 @@ package struct OperatorText {
         case .repeated(let count): return all.indices.filter { $0 != count }.map { all[$0] }
         case .over(let over): return all + over.calls.map { _ in "… OVER (…)" }
         case .topN: return all + ["row_number()"]
+        case .session: return all + ["window_start", "window_end"]
+        case .versions: return Array(all.prefix(node.types.count - 2)) + ["valid_from", "is_valid"]
         default: return all
         }
     }

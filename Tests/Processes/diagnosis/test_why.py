@@ -3,6 +3,7 @@
 import itertools
 import json
 import os
+import re
 import threading
 from collections.abc import Callable
 from pathlib import Path
@@ -141,3 +142,53 @@ def test_overload_asks_for_more_nodes_and_a_view_that_is_set_aside_is_explained(
         until("a call for more nodes", lambda: metric(bare, "nodes_needed") > 1)
         until("a view that is set aside", lambda: any(row["cause"] == "build" for row in bare.sql("EXPLAIN WHY v")))
         assert "md5" in named(bare, "v", "operator")["subject"]
+
+
+def test_explain_analyze_and_why_tie_operators_to_the_sql(bare: Bare) -> None:
+    bare.start().sql("""CREATE TABLE visits (customer int, page text, n int); CREATE TABLE customers (id int PRIMARY KEY, tier text);
+        CREATE TABLE regions (tier text PRIMARY KEY, region text);
+        CREATE MATERIALIZED VIEW best AS SELECT page, n
+        FROM (SELECT page, n, row_number() OVER (PARTITION BY page ORDER BY n DESC) AS place FROM visits) AS x WHERE place <= 3;
+        CREATE MATERIALIZED VIEW located AS SELECT page, region
+        FROM visits JOIN customers c ON c.id = customer JOIN regions r ON r.tier = c.tier;
+        INSERT INTO visits SELECT 1, 'page ' || n, n FROM generate_series(1, 50000) n""")
+
+    def operators(client: Node | User, view: str) -> str:
+        return "\n".join(row["QUERY PLAN"] for row in client.sql(f"EXPLAIN ANALYZE SELECT * FROM {view} LIMIT 0"))
+
+    ranking = "PARTITION BY page ORDER BY n DESC, _append_time, _partition, _offset LIMIT 3"
+    assert re.search(rf"top-n: .* ms, \d+ entries, \d+ bytes; SQL: {ranking}$", operators(bare, "best"), re.MULTILINE)
+    joins = operators(bare, "located")
+    assert re.search(r"index: .*; SQL: visits by \(customer\)", joins), joins
+    assert re.search(r"lookup: .*; SQL: JOIN customers ON customer = id", joins), joins
+    until("the largest operator", lambda: f'the top-n ({ranking}) in "best": ' in bare.command("why", "best"))
+
+    # A reader of the view may not see its definition.
+    bare.sql("CREATE USER ada IN ROLE reader")
+    ada = until("the keeper's token", lambda: User.keeper(bare)).token("FOR ada")
+    told = operators(ada, "best")
+    assert "top-n: " in told and "SQL:" not in told
+
+
+def test_explain_says_which_side_of_a_join_is_only_looked_up(bare: Bare) -> None:
+    bare.start().sql("CREATE TABLE visits (customer int, page text); CREATE TABLE customers (id int PRIMARY KEY, tier text)")
+
+    def plan(joined: str, options: str = "") -> str:
+        statement = f"EXPLAIN {options} CREATE MATERIALIZED VIEW other AS SELECT page, tier FROM {joined}"
+        return "\n".join(row["QUERY PLAN"] for row in bare.sql(statement))
+
+    by_key = "visits JOIN customers ON id = customer"
+    for joined, kept in {
+        by_key: "left state kept, right looked up in customers",
+        "customers JOIN visits ON id = customer": "left looked up in customers, right state kept",
+        "visits LEFT JOIN customers ON id = customer": "left state kept, right looked up in customers",
+        "customers LEFT JOIN visits ON id = customer": "left state kept, right state kept",
+        "visits JOIN customers ON tier = page": "left state kept, right state kept",
+        f"{by_key} WHERE tier <> 'gold'": "left state kept, right state kept",
+    }.items():
+        assert kept in plan(joined), joined
+
+    bare.sql(f"CREATE MATERIALIZED VIEW pages AS SELECT page, tier FROM {by_key}")
+    assert "shared with pages" in plan(by_key)
+    whole = plan(by_key, "(SHARING false)")
+    assert "right looked up in customers" in whole and "shared with" not in whole

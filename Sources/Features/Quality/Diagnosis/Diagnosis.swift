@@ -46,7 +46,7 @@ package struct Diagnosis {
 
     package init(_ survey: Survey) {
         self.survey = survey
-        text = OperatorText(survey.catalog, nodes: survey.dependencies.nodes)
+        text = OperatorText(survey.catalog.limited(to: survey.rights), nodes: survey.dependencies.nodes)
         waits = survey.measures.waits(survey.catalog.state)
         for sink in survey.catalog.ordered where sink.kind == .sink {
             guard var cause: Cause = target(of: sink) else { continue }
@@ -104,6 +104,9 @@ package struct Diagnosis {
         if let (id, load) = costliest(of: survey.dependencies.own[relation.id] ?? []).first, load.busy >= 0.05 {
             finding += " Most of its work is \(describe(id, load)): \(Figure.number(load.busy)) processors."
         }
+        if let (id, load) = largest(of: relation).first, load.bytes >= Self.mentionedBytesMin {
+            finding += " Its largest state is that of \(describe(id, load)): \(Figure.bytes(Double(load.bytes)))."
+        }
         return Cause(problem: .none, finding: finding)
     }
 
@@ -118,12 +121,16 @@ package struct Diagnosis {
     private mutating func describe(_ id: OperatorID, _ load: Measures.Load) -> String {
         guard let node: GraphNode = survey.dependencies.nodes[id] else { return "an operator" }
         let owner: String = survey.quoted(node.owner)
-        let sql: String? = survey.allows(.steer(node.owner)) ? text.sql(of: id, column: load.slowest) : nil
+        let showsSQL: Bool = survey.allows(.steer(node.owner))
         switch node.kind {
         case .source: return "reading the records of \(owner)"
         case .view, .sink: return "storing the rows of \(owner)"
-        case .project: return sql.map { "the expression \($0) in \(owner)" } ?? "an expression in \(owner)"
-        default: return "the \(node.kind.name)\(sql.map { " (\($0))" } ?? "") in \(owner)"
+        case .project:
+            let sql: String? = showsSQL ? text.sql(of: id, column: load.slowest) : nil
+            return sql.map { "the expression \($0) in \(owner)" } ?? "an expression in \(owner)"
+        default:
+            let sql: String? = showsSQL ? text.part(of: id) : nil
+            return "the \(node.kind.name)\(sql.map { " (\($0))" } ?? "") in \(owner)"
         }
     }
 
@@ -453,6 +460,15 @@ package struct Diagnosis {
     /// From so many bytes on, a relation is large whatever its limit.
     private static let largeMin: Int = 64 << 20
 
+    /// The summary of a relation names its largest operator if that keeps at least so many bytes.
+    private static let mentionedBytesMin: Int = 1 << 20
+
+    /// The relation's own operators, ordered by their memory, with the largest first.
+    private func largest(of relation: Relation) -> [(OperatorID, Measures.Load)] {
+        (survey.dependencies.own[relation.id] ?? [])
+            .compactMap { id in measures.operators[id].map { (id, $0) } }.sorted { $0.1.bytes > $1.1.bytes }
+    }
+
     private mutating func size(of relation: Relation) -> [Cause] {
         let flow: Measures.Flow = survey.flow(relation.id)
         let cold: [Cause] =
@@ -484,8 +500,7 @@ package struct Diagnosis {
             let seconds: Double = Double(max(0, room - most)) / (growth * Double(most) / Double(memory))
             total += ", and reaches its limit in \(Figure.time(seconds: seconds)) at this pace"
         }
-        let loads: [(OperatorID, Measures.Load)] = (survey.dependencies.own[relation.id] ?? [])
-            .compactMap { id in measures.operators[id].map { (id, $0) } }.sorted { $0.1.bytes > $1.1.bytes }
+        let loads: [(OperatorID, Measures.Load)] = largest(of: relation)
         let rows: Int = memory - loads.reduce(0) { $0 + $1.1.bytes }
         guard let (id, load) = loads.first, load.bytes > rows, let node: GraphNode = survey.dependencies.nodes[id]
         else {

@@ -10,7 +10,7 @@ package struct Survey {
     let catalog: Catalog
     let dependencies: RelationDependencies
     let connectors: ConnectorRegistry
-    private let rights: Rights?
+    let rights: Rights?
 
     package init(_ services: QualityServices, _ catalog: Catalog, _ rights: Rights?) async {
         measures = await services.measures(Measures.Wanted(operators: true))

@@ -195,6 +195,7 @@ package struct StatementBinder {
         switch syntax {
         case .query, .createTable, .createView, .own:
             explaining.showsCosts = options.showsCosts == true
+            if !options.allowsSharing { explaining.catalog.sharing = .nothing }
             if case .explain(let lines) = try explaining.bind(syntax) { return .explain(options.rows(lines)) }
         case .write(let write):
             if let lines: [String] = try WriteBinder(statement: explaining).explain(write) {
