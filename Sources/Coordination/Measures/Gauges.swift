@@ -21,7 +21,7 @@ struct Gauges {
 
     /// As of the last sample, and without ages.
     private(set) var measures: Measures = Measures()
-    private(set) var history: [RelationID: History] = [:]
+    private(set) var history: [RelationID: HistoryRecorder] = [:]
     private(set) var dependencies = RelationDependencies()
     private(set) var watches: [RelationID: TableWatch] = [:]
     /// The time of the last sample, and of the last point of the history.
@@ -244,7 +244,8 @@ struct Gauges {
         switch relation.kind {
         case .table, .alert, .recordedFunction:
             flow.rowsOut = last?[2]
-            let rates: [Double] = (0..<(history[id]?.count ?? 0)).compactMap { history[id]?[$0].rowsIn }
+            let past: History = history[id]?.recent ?? History()
+            let rates: [Double] = (0..<past.count).compactMap { past[$0].rowsIn }
             if rates.count(where: { $0 > 0 }) >= 3 { flow.usualRate = rates.reduce(0, +) / Double(rates.count) }
         case .sink:
             let pace: SinkReach? = sample.paces[id]
@@ -270,7 +271,7 @@ struct Gauges {
             flow.lag = Dictionary(lags, uniquingKeysWith: max).values.reduce(0, +)
         }
         // Memory grows in steps, so this looks minutes back.
-        if let past: History = history[id], past.count > 0, let memory: Int = flow.memory {
+        if let past: History = history[id]?.recent, past.count > 0, let memory: Int = flow.memory {
             let point: History.Point = past[max(0, past.count - 30)]
             let seconds: Double = Double(WallClock.microseconds - point.time) / 1e6
             if seconds >= 5 { flow.growth = point.memory.map { Double(Int64(memory) - $0) / seconds } }
@@ -288,7 +289,7 @@ struct Gauges {
     mutating func record(_ flows: [RelationID: Measures.Flow]) {
         recorded = time
         let now: Int64 = WallClock.microseconds
-        for (id, flow) in flows { history[id, default: History()].add(flow, at: now) }
+        for (id, flow) in flows { history[id, default: HistoryRecorder()].add(flow, at: now) }
     }
 }
 

@@ -175,7 +175,7 @@ extension MemberFacts {
     }
 }
 
-/// The last samples of one relation.
+/// Points in time with the rates of one relation, as they are sent to other nodes. ``HistoryRecorder`` makes them.
 package struct History: Sendable, Hashable, Codable {
     package struct Point: Sendable {
         /// In microseconds since 1970.
@@ -190,17 +190,18 @@ package struct History: Sendable, Hashable, Codable {
     /// The fields of one point after another. What is unknown is -1.
     private var values: [Double] = []
 
-    private static let (width, pointsMax): (Int, Int) = (6, 90)
-    /// The microseconds between two points.
+    private static let width: Int = 6
+    /// The microseconds between two recent points.
     static let spacing: Int64 = 10_000_000
 
-    mutating func add(_ flow: Measures.Flow, at time: Int64) {
-        if values.count >= Self.width * Self.pointsMax { values.removeFirst(Self.width) }
+    mutating func append(_ point: Point) {
         values += [
-            Double(time), flow.rowsIn ?? -1, flow.rowsOut ?? -1, Double(flow.lag ?? -1), Double(flow.freshness ?? -1),
-            Double(flow.memory ?? -1),
+            Double(point.time), point.rowsIn ?? -1, point.rowsOut ?? -1, Double(point.lag ?? -1),
+            Double(point.freshness ?? -1), Double(point.memory ?? -1),
         ]
     }
+
+    mutating func removeOldest() { values.removeFirst(Self.width) }
 
     package var count: Int { values.count / Self.width }
 

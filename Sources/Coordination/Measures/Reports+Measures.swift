@@ -120,7 +120,7 @@ extension Reports {
         found.anomalies = anomalies(connectors)
         found.operators = wanted.operators ? found.operators.filter { $1.busy > 0 || $1.entries > 0 } : [:]
         if wanted.operators, generation.leads { found.laggards = await laggards() }
-        for id in wanted.history { found.history[id] = gauges.history[id] }
+        for id in wanted.history { found.history[id] = gauges.history[id]?.history }
         await addAges(to: &found, ends, reaches)
         return found
     }

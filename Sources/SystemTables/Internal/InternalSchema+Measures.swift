@@ -50,9 +50,17 @@ extension InternalSchema {
         ]
     ) { context in
         let ids: [RelationID] = context.catalog.shown.filter(context.isWanted).map(\.id)
-        let measures: Measures = await context.runtime.measures(Measures.Wanted(history: ids))
-        return each(context) { measures.history[$0.id].map { past in (0..<past.count).map { past[$0] } } ?? [] }
+        var histories: [RelationID: History] = [:]
+        for start in stride(from: 0, to: ids.count, by: historiesInAnswerMax) {
+            let wanted = Measures.Wanted(history: Array(ids[start...].prefix(historiesInAnswerMax)))
+            let measures: Measures = await context.runtime.measures(wanted)
+            histories.merge(measures.history) { _, new in new }
+        }
+        return each(context) { histories[$0.id].map { past in (0..<past.count).map { past[$0] } } ?? [] }
     }
+
+    /// A day's history of thousands of relations would not fit into one message between nodes.
+    private static let historiesInAnswerMax: Int = 500
 
     private static let anomalies: SystemTable = table(
         "anomalies", of: Of<Measures.Anomaly>.self,
