@@ -48,6 +48,11 @@ package final class RoleUse: Sendable {
         }
     }
 
+    /// How much of a limit the members of a role use on this node now. Use is counted only for roles with that limit.
+    package func amount(of limit: RoleLimit, usedBy role: String) -> Int {
+        used.withLock { $0[Key(role: role, limit: limit), default: 0] }
+    }
+
     /// nil if no role of these rights has this limit.
     package func share(_ limit: RoleLimit, _ rights: Rights?) -> Share? {
         guard let roles: [(role: String, most: Int)] = rights?.limits(limit), !roles.isEmpty else { return nil }

@@ -121,7 +121,10 @@ enum InternalSchema {
         ]
     ) { ($0.rights?.policy ?? $0.runtime.lastPolicy)?.roles(shownTo: $0.rights) ?? [] }
 
-    private typealias Use = (name: String, views: [(status: PipelineStatus.View?, busy: Double?)])
+    /// `onThisNode` has what the role's members use of its limits for connections, queries and their memory.
+    private typealias Use = (
+        name: String, views: [(status: PipelineStatus.View?, busy: Double?)], onThisNode: [RoleLimit: Int]
+    )
 
     /// A view counts for its owner, and for each role that its owner is a member of, as it does for their limits.
     private static let roleUse: SystemTable = table(
@@ -132,6 +135,9 @@ enum InternalSchema {
             .count("view_memory") { $0.views.reduce(0) { $0 + ($1.status?.memory ?? 0) } },
             .count("view_disk") { $0.views.reduce(0) { $0 + ($1.status?.diskBytes ?? 0) } },
             .real("busy") { use in (use.views.compactMap(\.busy).reduce(0, +) * 1e3).rounded() / 1e3 },
+            .count("connections") { $0.onThisNode[.connections] },
+            .count("queries") { $0.onThisNode[.queries] },
+            .count("memory") { $0.onThisNode[.memory] },
         ]
     ) { context in
         guard let policy: Policy = context.rights?.policy ?? context.runtime.lastPolicy else { return [] }
@@ -142,8 +148,14 @@ enum InternalSchema {
             let roles: Set<String> = policy.access.closure(of: [view.owner ?? Access.admin])
             for role in roles { views[role, default: []].append(view) }
         }
-        return policy.roles(shownTo: context.rights).map { name, _ in
-            (name, views[name, default: []].map { (status.views[$0.name], measures.flows[$0.id]?.busy) })
+        let counted: RoleUse = context.backend.sessions.use
+        return policy.roles(shownTo: context.rights).map { name, role -> Use in
+            var onThisNode: [RoleLimit: Int] = [:]
+            for limit in role.limits.keys { onThisNode[limit] = counted.amount(of: limit, usedBy: name) }
+            let own: [(status: PipelineStatus.View?, busy: Double?)] = views[name, default: []].map {
+                (status.views[$0.name], measures.flows[$0.id]?.busy)
+            }
+            return (name, own, onThisNode)
         }
     }
 
