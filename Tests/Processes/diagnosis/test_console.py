@@ -10,7 +10,7 @@ from urllib.parse import quote
 import fastavro
 import pytest
 from browser import Tab, chromium
-from playwright.sync_api import Browser, expect
+from playwright.sync_api import Browser, Route, expect
 from traffic import Traffic, slow
 from users import User
 
@@ -488,3 +488,72 @@ def test_the_console_says_how_to_give_consent_there(bare, browser):
     bare.sql("SWITCH RELEASE")
     assert bare.sql("SELECT DISTINCT country FROM people") == [{"country": None}]
     assert bare.sql("SHOW CHANGES LIMIT 1")[0]["message"] == "No more addresses"
+
+
+def rewrite_queries(tab: Tab, old: str, new: str) -> None:
+    """Changes the SQL that the page sends, to get answers that a young and healthy node does not give."""
+    def change(route: Route) -> None:
+        route.continue_(post_data=route.request.post_data.replace(old, new))
+
+    tab.page.route(re.compile(r"/sql(\?|$)"), change)
+
+
+def test_the_plan_of_a_lookup_join_ties_operators_to_the_sql(bare: Bare, browser: Browser) -> None:
+    bare.start().sql("""CREATE TABLE customers (id int PRIMARY KEY, tier text); CREATE TABLE visits (customer int);
+        CREATE MATERIALIZED VIEW tiers AS SELECT c.tier, count(*)
+        FROM visits v JOIN customers FOR SYSTEM_TIME AS OF v._append_time c ON c.id = v.customer GROUP BY 1;
+        CREATE MATERIALIZED VIEW plain AS SELECT tier FROM visits JOIN customers ON id = customer""")
+    tab = tab_of(browser, bare).open("relations/public/tiers/plan")
+    expect(tab.card("Plan of its query")).to_contain_text("Lookup join on customer = id")
+    operators = tab.card("Operators that keep it up to date")
+    expect(operators.get_by_role("row", name="aggregate")).to_contain_text("count(*) GROUP BY tier")
+    expect(operators.get_by_role("row", name="asof join")).to_contain_text("JOIN customers FOR SYSTEM_TIME AS OF")
+    tab.open("relations/public/plain/plan")
+    expect(tab.card("Plan of its query")).to_contain_text("right looked up in customers")
+    tab.check()
+
+
+def test_warnings_are_folded_so_that_the_graph_stays_in_sight(bare: Bare, browser: Browser) -> None:
+    bare.start().sql("CREATE TABLE t (id int)")
+    tab = tab_of(browser, bare)
+    many = ", ".join(f"'trouble {number}'" for number in range(30))
+    rewrite_queries(tab, "views_memory_limit, warnings,", f"views_memory_limit, ARRAY[{many}] AS warnings,")
+    line, notices = tab.open().page.locator(".warnings > summary"), tab.page.locator(".warnings .notice:visible")
+    expect(line).to_contain_text("30 warnings")
+    expect(notices).to_have_count(0)
+    expect(tab.card("Graph").locator(".box")).to_be_in_viewport()
+    tab.reach(line)
+    tab.keys.press("Enter")
+    # The list stays open when the figures are fetched again.
+    for _ in range(2):
+        tab.page.wait_for_event("requestfinished", lambda request: "dataprism.status" in (request.post_data or ""))
+    expect(notices).to_have_count(30)
+    tab.check()
+
+
+def test_charts_reach_back_a_day_and_can_be_narrowed(bare: Bare, browser: Browser) -> None:
+    bare.start().sql("CREATE TABLE t (id int)")
+    tab = tab_of(browser, bare)
+    rewrite_queries(tab, "FROM dataprism.history", """FROM (SELECT 'public' AS schema, 't' AS name, now() - n * INTERVAL '3 hours' AS time,
+        n::float8 AS rows_in, INTERVAL '1 second' AS freshness, n AS lag, n AS memory FROM generate_series(0, 8) n) AS samples""")
+    chart = tab.open("relations/public/t/history").card("Lag").locator("canvas")
+    expect(chart).to_have_attribute("aria-label", re.compile(r"Lag: [^,]* 8, .* 0$"))
+    tab.page.get_by_label("Charts show").select_option("Last 6 hours")
+    expect(chart).to_have_attribute("aria-label", re.compile(r"Lag: [^,]* 2, [^,]* 1, [^,]* 0$"))
+    tab.check()
+
+
+def test_roles_show_their_limits_and_their_use(bare: Bare, browser: Browser) -> None:
+    bare.start().sql("""CREATE TABLE t (id int); CREATE MATERIALIZED VIEW v AS SELECT id, count(*) FROM t GROUP BY id;
+        INSERT INTO t VALUES (1); CREATE ROLE analysts; GRANT SELECT ON t TO analysts; ALTER MATERIALIZED VIEW v OWNER TO analysts;
+        ALTER ROLE analysts SET (connections = 20, queries = 4, view_memory = '2GB', cpu = 25)""")
+    tab = tab_of(browser, bare).open("access")
+    row = tab.card("Limits and use").get_by_role("row", name="analysts")
+    for title, text in {"Views": "1", "Views’ memory": re.compile(r"[\d.]+ KiB of 2.0 GiB"), "Busy workers": re.compile("at most 25% of all"),
+                        "Connections": "0 of 20", "Queries": "0 of 4", "Queries’ memory": "–"}.items():
+        expect(row.locator(f'[data-title="{title}"]')).to_have_text(text)
+    tab.check()
+    bare.sql("CREATE USER ada IN ROLE analysts")
+    ada = until("the keeper's token", lambda: User.keeper(bare)).token("FOR ada")
+    [use] = ada.sql("SELECT connections, memory FROM dataprism.role_use WHERE name = 'analysts'")
+    assert use["connections"] >= 1 and use.get("memory") is None

@@ -3,7 +3,7 @@
 import {sql} from '../core/api.js';
 import {loadRelations, session} from '../core/catalog.js';
 import {h, put} from '../core/dom.js';
-import {count, time} from '../core/format.js';
+import {bytes, count, time} from '../core/format.js';
 import {fullName, literal, quoted, sqlName} from '../core/names.js';
 import {refresh} from '../core/poll.js';
 import {button, done} from '../ui/buttons.js';
@@ -120,6 +120,33 @@ function grants(signal) {
 /** @param {string} right */
 const isOfOtherVersion = right => / ON (previous|staged)\./.test(right);
 
+const limitsSQL = `SELECT * FROM dataprism.roles JOIN dataprism.role_use USING (name)
+WHERE views > 0 OR coalesce(connections_limit, queries_limit, memory_limit, view_memory_limit, view_disk_limit, cpu_limit) IS NOT NULL
+ORDER BY name`;
+
+/**
+ * Shows how much of something a role uses, beside its limit if it has one.
+ * @param {number | null} used @param {number | null} limit @param {(value: number) => string} write
+ */
+const useOf = (used, limit, write) => (used == null ? '–' : [write(used), limit != null && muted(` of ${write(limit)}`)]);
+
+/** @param {AbortSignal} signal */
+function limits(signal) {
+  return panel(signal, {title: 'Limits and use', sql: limitsSQL, seconds: 5, render: rows => (rows.length ? [table(rows, [
+    {title: 'Role', cell: row => h('b', '', row.name)},
+    {title: 'Views', cell: row => count(row.views), style: 'number'},
+    {title: 'Views’ memory', cell: row => useOf(row.view_memory, row.view_memory_limit, bytes), style: 'number'},
+    {title: 'Views’ disk', cell: row => useOf(row.view_disk, row.view_disk_limit, bytes), style: 'number'},
+    {title: 'Busy workers', style: 'number',
+      cell: row => [row.busy.toFixed(2), row.cpu_limit != null && muted(`, at most ${row.cpu_limit}% of all`)]},
+    {title: 'Connections', cell: row => useOf(row.connections, row.connections_limit, count), style: 'number'},
+    {title: 'Queries', cell: row => useOf(row.queries, row.queries_limit, count), style: 'number'},
+    {title: 'Queries’ memory', cell: row => useOf(row.memory, row.memory_limit, bytes), style: 'number'},
+  ], row => row.name), h('footer', 'muted',
+    'A limit holds on each node. The figures of views are sums over all nodes. Connections and queries are those on this node.')]
+    : empty('lock', 'No role has limits or views', 'ALTER ROLE … SET (view_memory = \'2GB\') sets a limit.'))});
+}
+
 /** @type {Page} */
 export async function page(root, signal) {
   const [{roles}] = await sql('SHOW ALL ACCESS', {signal});
@@ -136,6 +163,7 @@ export async function page(root, signal) {
           button('Drop', () => confirmed('Drop', `DROP ROLE ${quoted(row.name)}`, `${row.name} was dropped.`), {style: 'small', refusal})],
       ]},
     ], row => row.name), h('footer', 'muted', `The ready-made roles are ${readyMade.join(', ')}.`)]}),
+  limits(signal),
   grants(signal),
   panel(signal, {title: 'Tokens', sql: 'SHOW ALL TOKENS', seconds: 15, actions: button('New token', createToken, {icon: 'plus'}),
     render: rows => (rows.length ? table(rows, [

@@ -3,7 +3,7 @@
 import {sql} from '../core/api.js';
 import {figuresSQL, isMaintained, loadRelations, serves, session, stateOf} from '../core/catalog.js';
 import {h, patch, put} from '../core/dom.js';
-import {bytes, capital, compact, count, rate, seconds} from '../core/format.js';
+import {bytes, capital, compact, count, plural, rate, seconds} from '../core/format.js';
 import {loadLayout} from '../core/libraries.js';
 import {address, fullName, idOf, sqlName} from '../core/names.js';
 import {poll, turns} from '../core/poll.js';
@@ -25,18 +25,34 @@ const causesSQL = `SELECT DISTINCT ON (cause, subject) *, count(*) OVER (PARTITI
 FROM dataprism.causes WHERE rank = 1 AND problem = 'late' AND ${serves}
 ORDER BY cause, subject, name = subject DESC, share DESC NULLS LAST, schema, name LIMIT 20`;
 
+/**
+ * The node's warnings, folded into one line so that the graph stays in sight. The line has their number and the first of them.
+ */
+function foldedWarnings() {
+  const [line, list] = [h('summary'), h('div', 'stack')];
+  // Only the contents are replaced later, so the list stays open once the user has opened it.
+  const element = h('details', {class: 'warnings', hidden: true}, line, list);
+  /** @param {string[]} texts */
+  function show(texts) {
+    element.hidden = !texts.length;
+    patch(line, h('b', '', plural(texts.length, 'warning')), h('span', '', capital(texts[0] || '')));
+    patch(list, texts.map(text => notice('warn', capital(text))));
+  }
+  return {element, show};
+}
+
 /** @param {AbortSignal} signal */
 function status(signal) {
-  const warnings = h('div', 'stack');
+  const warnings = foldedWarnings();
   return [tiles(signal, statusSQL, row => {
-    patch(warnings, session.may_operate && row.warnings.map((/** @type {string} */ text) => notice('warn', capital(text))));
+    warnings.show(session.may_operate ? row.warnings : []);
     return [
       {label: 'Records', value: rate(row.records_per_second), note: `epoch ${count(row.epoch)}`},
       {label: 'Append to answer', value: seconds(row.p50), note: row.p99 == null ? 'no records lately' : `99% within ${seconds(row.p99)}`},
       {label: 'Views’ memory', value: bytes(row.views_memory), note: `of ${bytes(row.views_memory_limit)}`},
       {label: 'Node’s memory', value: bytes(row.memory), note: location.host},
     ];
-  }), warnings];
+  }), warnings.element];
 }
 
 /** @type {Page} */

@@ -11,31 +11,30 @@ import {empty, meter, muted, table} from '../ui/parts.js';
 /** @param {Row[]} rows */
 const asText = rows => h('pre', 'code plain', rows.map(row => row['QUERY PLAN']).join('\n'));
 
-/** @param {Row[]} rows of `EXPLAIN ANALYZE` */
-function operators(rows) {
-  const found = rows.flatMap(row => {
-    const parts = /^ +(\d+) (.*): rows in (\d+), out (\d+), ([\d.]+) ms, (\d+) entries, (\d+) bytes(.*)$/.exec(row['QUERY PLAN']);
-    return parts ? [{name: parts[2], rest: parts[8], numbers: parts.map(Number)}] : [];
-  });
-  const total = found.reduce((sum, {numbers}) => sum + numbers[5], 0);
-  return !found.length ? asText(rows) : table(found, [
-    {title: 'Operator', cell: ({name, numbers, rest}) => [muted(`${numbers[1]} `), h('b', '', name), muted(rest)], style: 'prose'},
-    {title: 'Share of the time', cell: ({numbers}) => meter(numbers[5] / total || 0)},
-    {title: 'Time', cell: ({numbers}) => seconds(numbers[5] / 1000), style: 'number'},
-    {title: 'Rows in', cell: ({numbers}) => count(numbers[3]), style: 'number'},
-    {title: 'Rows out', cell: ({numbers}) => count(numbers[4]), style: 'number'},
-    {title: 'Entries', cell: ({numbers}) => count(numbers[6]), style: 'number'},
-    {title: 'Memory', cell: ({numbers}) => bytes(numbers[7]), style: 'number'},
-  ]);
-}
+const operatorLine = /^ +(\d+) ([^:]*): rows in (\d+), out (\d+), ([\d.]+) ms, (\d+) entries, (\d+) bytes(?:, (.*?))?(?:; SQL: (.*))?$/s;
 
 /**
- * What follows the first AS of a view's statement.
- * @param {string} definition
+ * Shows the operators with the most memory first, and then those with the most time.
+ * @param {Row[]} rows of `EXPLAIN ANALYZE`
  */
-function queryOf(definition) {
-  const as = [...definition.matchAll(/"[^"]*"|'[^']*'|\bAS\b/gi)].find(([word]) => word.toUpperCase() === 'AS');
-  return as && /^CREATE (OR REPLACE )?MATERIALIZED/i.test(definition) ? definition.slice(Number(as.index) + 2).trim() : '';
+function operators(rows) {
+  const found = rows.flatMap(row => {
+    const parts = operatorLine.exec(row['QUERY PLAN']);
+    if (!parts) return [];
+    const [rowsIn, rowsOut, milliseconds, entries, memory] = parts.slice(3, 8).map(Number);
+    return [{id: parts[1], name: parts[2], rowsIn, rowsOut, milliseconds, entries, memory, notes: parts[8], part: parts[9]}];
+  }).sort((first, second) => second.memory - first.memory || second.milliseconds - first.milliseconds);
+  const total = found.reduce((sum, {milliseconds}) => sum + milliseconds, 0);
+  return !found.length ? asText(rows) : table(found, [
+    {title: 'Operator', cell: ({id, name, notes}) => [h('b', '', name), muted(` ${id}`), notes && h('p', 'muted', notes)]},
+    {title: 'Part of the SQL', cell: ({part}) => (part ? h('code', '', part) : '–'), style: 'prose'},
+    {title: 'Memory', cell: ({memory}) => bytes(memory), style: 'number'},
+    {title: 'Entries', cell: ({entries}) => count(entries), style: 'number'},
+    {title: 'Share of the time', cell: ({milliseconds}) => meter(milliseconds / total || 0)},
+    {title: 'Time', cell: ({milliseconds}) => seconds(milliseconds / 1000), style: 'number'},
+    {title: 'Rows in', cell: ({rowsIn}) => count(rowsIn), style: 'number'},
+    {title: 'Rows out', cell: ({rowsOut}) => count(rowsOut), style: 'number'},
+  ], ({id}) => id);
 }
 
 /** @param {Relation} relation @param {AbortSignal} signal */
@@ -43,9 +42,12 @@ export async function plan(relation, signal) {
   if (!relation.may_read || !relation.owns) return h('section', 'card', empty('lock', 'Only its owner sees the plan'));
   const [{definition}] = await sql(`SELECT definition FROM dataprism.relations WHERE ${isNamed(relation)}`, {signal});
   const all = `SELECT * FROM ${sqlName(relation)}`;
+  // The query of a view may be one that only a view can run, such as a lookup join. So the whole statement is explained.
+  // With sharing, its plan would only say that the view exists already.
+  const explained = /^CREATE (OR REPLACE )?MATERIALIZED/i.test(definition) ? `(SHARING false) ${definition}` : all;
   return [
-    panel(signal, {title: 'Plan of its query', seconds: Infinity, render: asText, sql: `EXPLAIN ${queryOf(definition) || all}`}),
     isMaintained(relation)
       && panel(signal, {title: 'Operators that keep it up to date', seconds: 5, render: operators, sql: `EXPLAIN ANALYZE ${all} LIMIT 0`}),
+    panel(signal, {title: 'Plan of its query', seconds: Infinity, render: asText, sql: `EXPLAIN ${explained}`}),
   ];
 }

@@ -5,14 +5,14 @@ import {figuresSQL, isMaintained, loadRelations, stateOf} from '../core/catalog.
 import {h, patch, put} from '../core/dom.js';
 import {bytes, capital, compact, count, date, rate, seconds, time} from '../core/format.js';
 import {address, fullName, idOf, isNamed, literal, quoted, sqlName} from '../core/names.js';
-import {poll} from '../core/poll.js';
+import {poll, refresh} from '../core/poll.js';
 import {localTime} from '../core/times.js';
 import {cause, whatIfButton} from '../ui/answers.js';
 import {button, linkButton} from '../ui/buttons.js';
 import {makeChart} from '../ui/chart.js';
 import {code, openInEditor, sqlButton} from '../ui/code.js';
 import {panel, tiles} from '../ui/panel.js';
-import {badge, card, empty, facts, heading, loading, muted, notice, problem, relationLink, table, tabs} from '../ui/parts.js';
+import {badge, card, empty, facts, field, heading, loading, muted, notice, problem, relationLink, select, table, tabs} from '../ui/parts.js';
 import {csvButton, summary, tableDisplay} from '../ui/result.js';
 import {chartDisplay} from '../ui/result-chart.js';
 import {openTrace, traceRow} from '../ui/trace.js';
@@ -106,16 +106,27 @@ function liveRows(relation, signal, title, display, most = 200) {
 const measures = [['Rows in', 'rows_in', rate], ['Freshness', 'extract(epoch FROM freshness)', seconds], ['Lag', 'lag', count],
   ['Memory', 'memory', bytes]];
 
+/** @type {Record<string, number>} The spans of time that the charts can show, in minutes. */
+const spans = {'Last 15 minutes': 15, 'Last hour': 60, 'Last 6 hours': 360, 'Last day': Infinity};
+
 /** @type {Tab} */
 function history(relation, signal) {
+  let span = 'Last day';
+  const chooser = field('Charts show', select(Object.keys(spans), span, chosen => {
+    span = chosen;
+    refresh();
+  }), 'Beyond the last 15 minutes, a point stands for ten minutes: the mean rate, and the peak of the other figures.');
   const charts = measures.map(([title, value, write]) => {
     const chart = makeChart(signal, write);
     const made = panel(signal, {
       title, seconds: 10, sql: `SELECT time, ${value} AS value FROM dataprism.history\nWHERE ${isNamed(relation)} ORDER BY time`,
-      render(rows) {
+      render(all) {
+        // The span ends at the newest sample, because the browser's clock may differ from the node's.
+        const start = all.length ? date(all[all.length - 1].time).getTime() - spans[span] * 60000 : 0;
+        const rows = all.filter(row => date(row.time).getTime() >= start);
         chart.element.hidden = rows.every(row => row.value == null);
-        if (chart.element.hidden) return empty('chart', 'No samples', 'One is taken every ten seconds, and kept for 15 minutes.');
-        chart.draw({kind: 'line', labels: rows.map(row => date(row.time).toLocaleTimeString('en-GB')),
+        if (chart.element.hidden) return empty('chart', 'No samples', 'The node takes a sample every ten seconds, and keeps a day of them.');
+        chart.draw({kind: 'line', labels: rows.map(row => time(row.time)),
           times: rows.map(row => localTime(date(row.time))), series: [{name: title, values: rows.map(row => row.value)}]});
         return null;
       },
@@ -124,7 +135,8 @@ function history(relation, signal) {
     return made;
   });
   const name = literal(` ${fullName(relation)}`);
-  return [relation.kind !== 'view' && h('div', 'columns small-charts', charts), changesPanel(signal, sqlName(relation)), panel(signal, {
+  const shown = relation.kind !== 'view' && [h('div', 'chart-span', chooser), h('div', 'columns small-charts', charts)];
+  return [shown, changesPanel(signal, sqlName(relation)), panel(signal, {
     title: 'Releases and amendments', seconds: 15,
     sql: `SELECT staged_at AS time, 'Release ' || number || ': ' || change AS what, state, staged_by AS who
 FROM dataprism.releases, unnest(changes) AS change WHERE right(change, length(${name})) = ${name}
