@@ -101,7 +101,6 @@ let shims: [Target] = [
     library("CRdkafka", apt: "librdkafka-dev"),
     library("CSnappy", apt: "libsnappy-dev"),
     library("CSQLite", apt: "libsqlite3-dev", pkgConfig: "sqlite3"),
-    library("CUchardet", apt: "libuchardet-dev"),
     library("CUTF8Proc", apt: "libutf8proc-dev"),
     library("CXXHash", apt: "libxxhash-dev", pkgConfig: "libxxhash"),
     library("CZlib", apt: "zlib1g-dev", pkgConfig: "zlib"),
@@ -155,7 +154,7 @@ let actors: [Module] = [
         name: "Connectors", on: ["Actors", "Cluster"],
         c: [
             "CCrypto", "CZstd", "CZlib", "CPQ", "CMariaDB", "CRabbitMQ", "CMosquitto", "CNats", "CHiredis", "CSnappy",
-            "CProtobuf", "CParquet", "CXXHash", "CUchardet", "CExpat",
+            "CProtobuf", "CParquet", "CXXHash", "CExpat",
         ], packages: httpClient + logging + nio + tls),
     Module(name: "Plugins", on: ["Connectors"], c: ["CPlugin", "CPluginHost"], settings: unchecked),
 ]
