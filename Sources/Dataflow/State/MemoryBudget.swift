@@ -111,7 +111,7 @@ package final class MemoryBudget: Sendable {
     package func refusal(_ what: String, _ bytes: Int) -> String {
         let limit = "the \(others >> 20) MiB that this node's queries, answers and buffers may hold together"
         guard bytes <= others else { return "\(what) needs more than \(limit)" }
-        // The refused bytes alone would fit. Their owner may hold other shares too, such as the rows that a query has read.
+        // These bytes alone would fit. Their owner may hold other shares too, such as the rows that a query has read.
         return "\(what) needs more memory than is left of \(limit)"
     }
 
