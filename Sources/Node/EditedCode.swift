@@ -31,7 +31,7 @@ struct EditedCode: Sendable {
     func warn() {
         guard !keys.isEmpty else { return }
         logger.warning(
-            "a function was edited and has kept its version. If its results differ, raise that, or replay its views",
+            "a function was edited and has kept its version. If its results differ, raise its version, or replay the views that call it",
             metadata: ["function": "\(PluginSignature.titles(keys))"])
         forget()
     }

@@ -180,7 +180,8 @@ package enum PluginLibrary {
             let givesOne: Bool = signature.kind != .table
             if let pointer = item.pointer, pointer.pointee.compute == nil { throw PluginFailure("it has no compute") }
             guard givesOne ? signature.results.count == 1 : !signature.results.isEmpty else {
-                throw PluginFailure("it has \(signature.results.count) results, and needs \(givesOne ? "one" : "some")")
+                throw PluginFailure(
+                    "it has \(signature.results.count) results, and needs \(givesOne ? "one" : "at least one")")
             }
         }
         switch signature.kind {

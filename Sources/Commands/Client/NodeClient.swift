@@ -168,7 +168,7 @@ package struct NodeClient: Sendable {
         }
         if has("CERTIFICATE_VERIFY_FAILED") {
             return
-                "its certificate has expired, or is from an authority that you have not named; give that with --ca-file"
+                "its certificate has expired, or is from an authority that you have not named; give the authority's certificate with --ca-file"
         }
         if has("failedToLoadPrivateKey") { return "--key-file is not the key of the certificate in --cert-file" }
         if has("UNKNOWN_CA", "_CERTIFICATE", "CERTIFICATE_", "DECRYPT_ERROR") {

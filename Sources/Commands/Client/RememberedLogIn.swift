@@ -25,7 +25,9 @@ struct RememberedLogIn {
     }
 
     func write(_ credentials: Credentials) throws {
-        guard let path else { throw ConfigurationFailure("login: set HOME or XDG_CONFIG_HOME, where it is remembered") }
+        guard let path else {
+            throw ConfigurationFailure("login: set HOME or XDG_CONFIG_HOME, so that the log-in can be saved there")
+        }
         try PrivateFile.write(Array(try JSONEncoder().encode(credentials)), to: path)
     }
 

@@ -40,7 +40,8 @@ package struct PushTarget: Codable {
         let found: String = try given["format"] ?? format(of: input, given)
         guard found == format || format == "json" && found != "raw" && options["decimal"] == nil else {
             throw CommandFailure(
-                "\(input.name) is \(found), but the table reads only \(format); if it is that, add --format \(format)")
+                "\(input.name) is \(found), but the table reads only \(format); if the file really is \(format), add --format \(format)"
+            )
         }
         let converts: Bool = found == "csv" && format == "json"
         if !converts, let name: String = given.keys.filter({ $0 != "format" && $0 != "encoding" }).min() {

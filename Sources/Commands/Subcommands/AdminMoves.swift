@@ -47,7 +47,7 @@ extension AdminCommand {
             guard plan else {
                 return try await AdminClient(flags).post(
                     "/admin/v1/rebalance", reason, "rebalancing; see dataprism admin moves",
-                    done: "nothing to move; see the load with --plan")
+                    done: "nothing to move; see the load of each node with --plan")
             }
             guard let found: RebalancePlan = try await AdminClient(flags).value("/admin/v1/rebalance/plan") else {
                 return

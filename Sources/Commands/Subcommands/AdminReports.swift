@@ -138,11 +138,11 @@ extension AdminCommand {
         private static func text(_ step: RecoveryStep.Kind) -> String {
             switch step {
             case .detect: "a node is silent, until it is removed"
-            case .decide: "the nodes have changed, and get their work"
+            case .decide: "the set of nodes has changed, and the work is assigned anew"
             case .gather: "all nodes take part, and choose a snapshot"
-            case .restore: "workers read their state from it"
-            case .replay: "they read the records up to the last epoch"
-            case .catchUp: "they read the records up to the log's end"
+            case .restore: "workers read their state from the snapshot"
+            case .replay: "workers read the records up to the last epoch"
+            case .catchUp: "workers read the records up to the log's end"
             }
         }
     }

@@ -88,7 +88,7 @@ struct LettersCommand: AsyncParsableCommand {
 
     func validate() throws {
         guard (order == .correct) == (record != nil) else {
-            throw ValidationError("--record goes with correct, and only with that")
+            throw ValidationError("--record goes with correct: that action needs it, and no other action takes it")
         }
     }
 

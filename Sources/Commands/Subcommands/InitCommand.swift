@@ -57,7 +57,8 @@ struct InitCommand: ParsableCommand {
 
     func run() throws {
         guard alias.isEmpty || !hosts.isEmpty else {
-            throw ConfigurationFailure("alias: name the hosts whose certificates are to have it, too")
+            throw ConfigurationFailure(
+                "alias: name the hosts too, so that the alias can be added to their certificates")
         }
         let hosts: [String] = try (hosts.isEmpty && client.isEmpty ? ["localhost"] : hosts).map(Self.host)
         let aliases: [String] = try alias.map(Self.host)

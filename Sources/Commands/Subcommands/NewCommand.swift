@@ -98,6 +98,8 @@ struct NewPluginCommand: ParsableCommand {
             guard has("Sources/DataprismKit") else { continue }
             return has(".git") ? .repository("file://" + folder.path) : .folder(folder.path)
         }
-        throw ConfigurationFailure("kit: there is none beside this command; give the git URL of Dataprism with --kit")
+        throw ConfigurationFailure(
+            "kit: the sources of DataprismKit were not found beside this command; give the git URL of Dataprism with --kit"
+        )
     }
 }

@@ -94,7 +94,8 @@ final class KafkaClient: @unchecked Sendable {
     func error(_ code: rd_kafka_resp_err_t, _ attempt: String) -> LogError {
         if code == RD_KAFKA_RESP_ERR_INVALID_PRODUCER_ID_MAPPING || context.isForgotten.load(ordering: .acquiring) {
             return LogError(
-                .fenced, "Kafka: \(attempt): the brokers have forgotten this producer, so another one follows")
+                .fenced,
+                "Kafka: \(attempt): the brokers have forgotten this producer, so it is replaced by a new producer")
         }
         let isGivenUp = code == RD_KAFKA_RESP_ERR__PURGE_QUEUE || code == RD_KAFKA_RESP_ERR__PURGE_INFLIGHT
         let reason = isGivenUp ? "no broker took the records in time" : String(cString: rd_kafka_err2str(code))

@@ -22,6 +22,6 @@ package enum KafkaOffset {
     package static let range: Range<Int64> = 0..<(1 << 52)
 
     static func error(_ offset: Int64, of partition: TopicPartition) -> LogError {
-        LogError(.corrupt, "Kafka: a broker names the offset \(offset) of \(partition), which cannot be")
+        LogError(.corrupt, "Kafka: a broker names the offset \(offset) of \(partition), which cannot be a valid offset")
     }
 }

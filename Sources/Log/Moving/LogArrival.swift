@@ -35,7 +35,10 @@ package struct LogArrival: Sendable {
                     KafkaAppend(topic: kafka.prefix + topic, partition: number, records: records)
                 ])
                 guard places[0].first == count else {
-                    throw LogError(.storage, "somebody else writes to \(kafka.prefix + topic)")
+                    throw LogError(
+                        .storage,
+                        "somebody else writes to \(kafka.prefix + topic); stop that writer, and try again with a new prefix"
+                    )
                 }
                 count += 1
             }

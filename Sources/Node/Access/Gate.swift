@@ -192,7 +192,8 @@ final class Gate: Sendable {
                 identity = .guest(guest.user, provider: guest.provider, roles: guest.roles, expires: guest.expires)
                 signer = policy.access.providers.first { $0.name == guest.provider }
                 session.settings[SessionFacts.claims] = guest.claims
-                reason = "the token names no role that it can have: one of CREATE ROLE, which has no log-in of its own"
+                reason =
+                    "the token names no role that it can have; it must name a role that was made with CREATE ROLE and has no log-in of its own"
             } catch {
                 reason = error.reason
             }

@@ -138,7 +138,8 @@ actor OpenIDKeys {
     private static func reason(_ error: any Error) -> String {
         if let refusal: OpenIDRefusal = error as? OpenIDRefusal { return refusal.reason }
         guard "\(error)".contains("CERTIFICATE_VERIFY_FAILED") else { return RequestFailure.reason(error) }
-        return "its certificate has expired, or the node does not trust its authority; name that in SSL_CERT_FILE"
+        return
+            "its certificate has expired, or the node does not trust its authority; name the authority's certificate in SSL_CERT_FILE"
     }
 
     private func fetch() async throws -> [OpenIDKey] {

@@ -18,7 +18,7 @@ struct BackupReport {
         ]
         if backup.export != nil, backup.topics == nil {
             lines.append(
-                "the log is in Kafka: this backup has the snapshots, with the definitions of all relations, and no records. Only the brokers have these"
+                "the log is in Kafka: this backup has the snapshots, with the definitions of all relations, and no records. Only the brokers have the records"
             )
         } else if let findings {
             let start = findings.epoch.map { "begins from the snapshot of epoch \($0)" } ?? "replays the log"

@@ -67,7 +67,9 @@ struct BackupWriter {
             try await note.write(to: log, deleted: made.deleted)
             await log.close()
         } catch {
-            complain("notice: dataprism.backups will not show this backup, because the log took no note: \(error)")
+            complain(
+                "notice: dataprism.backups will not show this backup, because it could not be recorded in the log: \(error)"
+            )
         }
     }
 
@@ -212,7 +214,7 @@ struct BackupWriter {
     }
 
     static let remedy =
-        "If the snapshots are elsewhere, name the place with --snapshots. If they are damaged and nodes still run, `dataprism verify --snapshot EPOCH` has them write a whole one"
+        "If the snapshots are elsewhere, name the place with --snapshots. If they are damaged and nodes still run, `dataprism verify --snapshot EPOCH` makes the nodes write a whole snapshot"
 
     /// A backup counts once it is listed. So all its files must be there before.
     private func finish(_ backup: Backup) async throws {

@@ -41,7 +41,7 @@ struct LogCapture {
 
     static var tooSlow: CommandFailure {
         CommandFailure(
-            "\(LogSource.roundsMax) times in a row, records or snapshots were deleted before they were read; use a faster place, or keep more with --snapshots-kept"
+            "\(LogSource.roundsMax) times in a row, records or snapshots were deleted before they were read; back up to a faster disk or bucket, or keep more snapshots with --snapshots-kept"
         )
     }
 }

@@ -203,7 +203,7 @@ struct LogOpening {
         if isAlone, kind != .moved, !home.isDrill, !check.sinks.isEmpty { try await check.skipEpochs(in: log) }
         guard let before, let place, kind != .founded else { return }
         logger.warning(
-            "this log is a copy, so its snapshots get a folder of their own; delete the original's once that has ended for good",
+            "this log is a copy, so its snapshots get a folder of their own; delete the original's snapshots once the original is no longer used",
             metadata: ["own": "\(place)", "original": "\(before)"])
     }
 
@@ -223,7 +223,9 @@ struct LogOpening {
             if try await files.read(check) { home.inherited = [] }
             if left.isDisjoint(with: check.snapshots.flatMap(\.allFiles)) { _ = try await beside.delete(Array(left)) }
         } catch {
-            logger.error("snapshots were not taken over", metadata: ["to": "\(place)", "error": "\(error)"])
+            logger.error(
+                "snapshots were not taken over from the original of this copied log",
+                metadata: ["to": "\(place)", "error": "\(error)"])
         }
     }
 

@@ -87,7 +87,7 @@ extension StoredLog {
             let outline = try await LogOutline(of: self, reading: StartCheck.topics)
             guard let control: TopicPartition = outline.bounds.keys.first(where: { StartCheck.topics[0]($0.topic) })
             else {
-                throw ConfigurationFailure("log: no log was found; check its place")
+                throw ConfigurationFailure("log: no log was found; check its address or folder")
             }
             var bounds: [TopicPartition: PartitionBounds] = outline.bounds
             for (partition, batches) in outline.batches {

@@ -241,7 +241,7 @@ struct BackupCommand: AsyncParsableCommand {
                 fill: reader.read)
             report.add(
                 "lostAfter", JSON(reader.backup.time),
-                "lost are the records and statements after that, and all idempotency keys")
+                "the records and statements after that time are lost, and so are all idempotency keys")
             let restored: any StoredLog = try await settings.log.open()
             report.add(held: try await LogHome.read(restored)?.held)
             await restored.close()

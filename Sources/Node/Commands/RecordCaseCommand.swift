@@ -82,7 +82,9 @@ struct RecordCaseCommand: AsyncParsableCommand {
             }
             given += Self.block("given \(table.name)", table.columns.map(\.name), cells)
         }
-        guard let newest else { throw CommandFailure("the slice has no records") }
+        guard let newest else {
+            throw CommandFailure("the slice has no records, so there is no case to record; choose a wider slice")
+        }
         let head: [String] =
             ["case \(TableText.printable(name ?? "recorded at \(newest)"))", "  clock \(newest)"] + given
         print(([""] + head + (try await expectations(of: views, after: head, catalog))).joined(separator: "\n"))

@@ -39,7 +39,9 @@ extension ReleaseForecast {
             lines = TableText.lines(
                 ["relation", "kind", "change", "state kept", "records to read", "time", "memory"], cells,
                 isNumber: [false, false, false, false, true, true, true])
-            lines.append("\nin all, as far as known: \(length(seconds)), and \(size(bytes)) beside the old version")
+            lines.append(
+                "\nin all, as far as known: \(length(seconds)) to build, and \(size(bytes)) of memory beside the old version"
+            )
         }
         for line in relations {
             if let trial: Trial = line.trial {
@@ -51,7 +53,7 @@ extension ReleaseForecast {
             }
             guard let time: String = line.missingBefore else { continue }
             lines.append(
-                "history is missing: \"\(line.name)\" would lose what came of the records up to \(time), which were deleted"
+                "history is missing: \"\(line.name)\" would lose the rows that came from the records up to \(time), because those records were deleted"
             )
         }
         if !leftAlone.isEmpty { lines.append("left alone: \(leftAlone.joined(separator: ", "))") }
@@ -105,11 +107,11 @@ extension ReleaseDiff.Relation {
                 changedColumns[name].map { "\(name) (\(Display.count($0)))" }
             }
             lines.append(
-                "  \(Display.count(changed)) of them are pairs with one key, and differ in: \(list.joined(separator: ", "))"
+                "  \(Display.count(changed)) of them have the same key in both versions, and differ in: \(list.joined(separator: ", "))"
             )
         }
         lines += slices.map {
-            "  they gather where \(TableText.printable($0.condition)): \(percent($0.shareOfDifferences)) of the differences, \(percent($0.shareOfRows)) of all rows"
+            "  the differences gather where \(TableText.printable($0.condition)): \(percent($0.shareOfDifferences)) of the differences, \(percent($0.shareOfRows)) of all rows"
         }
         var cells: [[String]] = []
         for sample in samples {

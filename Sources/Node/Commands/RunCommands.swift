@@ -119,12 +119,13 @@ struct NodeCommand: AsyncParsableCommand {
                 if ["authentication", "token"].contains(where: error.message.lowercased().contains) {
                     lacks = ["logging in: \(error.message)"]
                 } else {
-                    complain("warning: the brokers could not be tried: \(error.message)")
+                    complain("warning: the Kafka brokers could not be checked: \(error.message)")
                 }
             }
             guard lacks.isEmpty else {
                 throw ConfigurationFailure(
-                    (["log: the brokers cannot hold it. These have failed:"] + lacks).joined(separator: "\n  "))
+                    (["log: the Kafka brokers cannot hold the log. These checks have failed:"] + lacks).joined(
+                        separator: "\n  "))
             }
             return node.report(settings)
         }
@@ -225,7 +226,9 @@ struct RunCommand: AsyncParsableCommand {
             guard .now >= due else { continue }
             due = .now + .seconds(5)
             let reason: String? = await assembly.runtime.measures().calls?.first(where: \.isDown)?.lastError
-            complain(TableText.printable("\(count) rows wait for answers\(reason.map { ": \($0)" } ?? "")"))
+            complain(
+                TableText.printable(
+                    "\(count) rows wait for answers of recorded functions\(reason.map { ": \($0)" } ?? "")"))
         }
         return await !assembly.runtime.catalog().0.relations(with: .recorded).isEmpty
     }

@@ -91,7 +91,7 @@ struct SnapshotCommand: AsyncParsableCommand {
                 "epoch \(line.epoch): \(line.files) files, \(Display.count(Int64(line.bytes))) bytes written, \(line.isWhole ? "whole" : "adds to earlier files")"
             )
             if let damage = line.damage { print(TableText.printable("damaged: \(damage)")) }
-            guard let covered = line.covered else { return print("what it covers is not known") }
+            guard let covered = line.covered else { return print("it is not known which records this snapshot covers") }
             TableText.show(
                 ["partition", "covered"], covered.map { [$0.partition, Display.count($0.end)] }, numbers: [1])
         }

@@ -134,7 +134,9 @@ struct StandbyCommand: AsyncParsableCommand {
         func run() async throws {
             let own = try BackupStore(restore.choice.place)
             guard try await reporting({ try await state(of: own) }) != nil else {
-                throw CommandFailure("\(own.address) is no standby; use `backup restore`")
+                throw CommandFailure(
+                    "\(own.address) is not a standby's folder or bucket; to restore a backup, use `dataprism backup restore`"
+                )
             }
             try await restore.run()
             guard !restore.test else { return }
@@ -154,7 +156,9 @@ struct StandbyCommand: AsyncParsableCommand {
             guard let fence, case let old = try await NodeSettings.log(fence, configuration: restore.flags.config),
                 old.directory == nil, old.place != new.place
             else {
-                throw CommandFailure("--fence does not name its log in Kafka")
+                throw CommandFailure(
+                    "--fence does not name its log in Kafka; give the address of the old cluster's log, not of the new one"
+                )
             }
             let log: any StoredLog = try await old.open()
             guard try await log.identity() == identity else { throw CommandFailure("\(old.place) is another log") }

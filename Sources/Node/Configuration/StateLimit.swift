@@ -40,7 +40,8 @@ struct StateLimit: Sendable, Equatable {
 
     /// Lets state go to files in this folder, for as long as the process lives.
     func apply(folder: String, _ logger: Logger) {
-        let whenFull: Logger.Message = "more state cannot go to disk; once memory is full too, a view is suspended"
+        let whenFull: Logger.Message =
+            "more state cannot go to disk; once memory is full too, a view is suspended. Free disk space, or raise --state-disk"
         // Mappings are the last resort, so they begin later.
         StateDisk.shared.open(
             folder: folder, memory: max(memory + memory / 5, 32 << 20), disk: disk, used: Self.coldBytes(in: folder),

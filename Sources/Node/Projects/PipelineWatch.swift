@@ -64,7 +64,7 @@ struct PipelineWatch: Sendable {
                 node.edited.forget()
             } catch {
                 guard !Task.isCancelled else { return }
-                (event, message) = ("not released", "\(error)\nthe last version goes on")
+                (event, message) = ("not released", "\(error)\nthe last version goes on running")
             }
             display.announce(event, message)
         }
@@ -74,7 +74,8 @@ struct PipelineWatch: Sendable {
         let keys: Set<String> = Set(PluginLibrary.digests.filter { digests[$0] ?? $1 != $1 }.keys)
             .filter { PluginRegistry.entry(key: $0)?.signature.kind == .recorded }
         return keys.isEmpty
-            ? "" : "the stored answers of \(PluginSignature.titles(keys)) stay; raise the version to ask anew\n"
+            ? ""
+            : "the stored answers of \(PluginSignature.titles(keys)) stay; raise the version to have the function called again\n"
     }
 
     private static func callers(of gone: Set<String>, _ catalog: Catalog) -> String {
