@@ -40,17 +40,6 @@ import Testing
         #expect(found.contains("2026-04-09 | Köln") && found.contains("not UTF-8"))
     }
 
-    @Test func anEncodingIsDetectedOrAskedFor() throws {
-        let rows = String(repeating: "Иван Петров,Москва\nМария Сидорова,Новосибирск\n", count: 5)
-        // In windows-1251, the letters from А to я are the bytes from 0xC0 to 0xFF.
-        let bytes = ("name,city\n" + rows).unicodeScalars.map { UInt8($0.isASCII ? $0.value : $0.value - 0x350) }
-        let found = try Self.report("a.csv", Data(bytes))
-        #expect(found.contains("encoding = 'windows-1251'") && found.contains("Новосибирск"))
-        // Four letters are too few to tell.
-        let error = #expect(throws: (any Error).self) { try Self.report("a.csv", Data(bytes.prefix(14))) }
-        #expect(String(describing: error).contains("set the option encoding"))
-    }
-
     @Test func commasBetweenFieldsAreNoDecimalOnes() throws {
         let found = try Self.report("a.csv", "town,people\nBasel,\"177,571\"\n")
         #expect(found.contains("decimal = '.'") && found.contains("177571"))

@@ -11,16 +11,11 @@ package enum FileSniffer {
         if let described: InputDescription = try describe(packed: path, in: folders, options) { return described }
         var options = options
         var (text, isWhole) = try beginning(of: path, in: folders, .text(named: options["encoding"]))
-        var detected: String?
-        if options["encoding"] == nil, !isUTF8(text, isWhole: isWhole) {
-            guard let encoding: String = EncodingDetector.encoding(of: text) else {
-                throw ConnectorError(
-                    "\"\(path)\" is not UTF-8, and its encoding cannot be detected: save the file as UTF-8, or set "
-                        + "the option encoding, such as encoding = 'windows-1252'", isFinal: true)
-            }
-            detected = encoding
-            options["encoding"] = encoding
-            (text, isWhole) = try beginning(of: path, in: folders, .text(named: encoding))
+        let isGuessed = options["encoding"] == nil && !isUTF8(text, isWhole: isWhole)
+        if isGuessed {
+            // Most such files come from spreadsheets on Windows.
+            options["encoding"] = "windows-1252"
+            (text, isWhole) = try beginning(of: path, in: folders, .text(named: options["encoding"]))
         }
         var description = text.withUnsafeBytes { InputDescription($0, isWhole: isWhole, options: options) }
         if description == nil, let start = text.firstIndex(where: { $0 > 0x20 }) {
@@ -31,8 +26,8 @@ package enum FileSniffer {
             try FileTrial(path: path, folders: folders, sample: text, isWhole: isWhole).settle(&tried)
             description = tried
         }
-        if let detected {
-            description?.findings.append("the text is not UTF-8, and looks like \(detected): check the letters below")
+        if isGuessed {
+            description?.findings.append("the text is not UTF-8, so windows-1252 is assumed: check the letters below")
         }
         return description
     }
