@@ -34,7 +34,7 @@ package final class AsyncSignal: Sendable {
         await withTaskCancellationHandler {
             await withCheckedContinuation { continuation in
                 let isReady = state.withLock { state in
-                    precondition(state.waiter == nil, "two tasks wait for one doorbell")
+                    precondition(state.waiter == nil, "two tasks wait for one signal")
                     if state.isNotified || Task.isCancelled {
                         state.isNotified = false
                         return true

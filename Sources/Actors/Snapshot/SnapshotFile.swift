@@ -97,11 +97,11 @@ package struct SnapshotFile {
             (0..<3).map { bytes.loadUnaligned(fromByteOffset: 8 * $0, as: UInt64.self) }
         }
         guard Array(footer[24...]) == Self.magic, try file.read(0, Self.magic.count) == Self.magic else {
-            throw SnapshotError(path, "is no snapshot file, or is cut")
+            throw SnapshotError(path, "is no snapshot file, or is cut short")
         }
         let end = UInt64(size - Self.footerBytes)
         guard numbers[0] >= UInt64(Self.magic.count), numbers[0] <= end, numbers[1] == end - numbers[0] else {
-            throw SnapshotError(path, "has its index nowhere")
+            throw SnapshotError(path, "is damaged: its footer does not point to its index")
         }
         let index = try Self.deltas(try file.read(Int(numbers[0]), Int(numbers[1])), checksum: numbers[2], path)
         guard index.count == 2, index[0].columns.map(\.type) == Self.ownerTypes, index[0].count == 1,

@@ -107,7 +107,7 @@ final class SnapshotQueue: Sendable {
     func problem(_ number: Int) -> String? {
         state.withLock { state in
             if state.isCut || state.number != number { return "its workers have ended" }
-            return state.isOverfull ? "more has changed meanwhile than the disk could take" : nil
+            return state.isOverfull ? "the state changed faster than the disk could write the snapshot" : nil
         }
     }
 

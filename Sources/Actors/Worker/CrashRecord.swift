@@ -102,7 +102,7 @@ package struct CrashFile: Sendable {
     private static let key: pthread_key_t = {
         var key = pthread_key_t()
         let result = pthread_key_create(&key, nil)
-        precondition(result == 0, "no key for the threads' lanes: error \(result)")
+        precondition(result == 0, "cannot create the thread-specific key for the running dataflow: error \(result)")
         return key
     }()
 

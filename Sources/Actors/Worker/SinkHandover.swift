@@ -60,7 +60,7 @@ extension WorkerDataflow {
     {
         let (former, next): (SinkHandover.Path, SinkHandover.Path) = (handover.former, handover.next)
         guard let shard: ViewShard = shards.sinks[former.sink], case .sink(let sink)? = next.nodes.last?.kind else {
-            throw GraphError("the lane has no changes of sink \(former.sink.label)")
+            throw GraphError("the dataflow has no pending changes of sink \(former.sink.label)")
         }
         if handover.hasSameRows == true {
             let errors: [Delta] = shards.errors[former.sink]?.assumeIsolated { $0.newestRows() } ?? []
@@ -107,7 +107,7 @@ extension WorkerDataflow {
         copy.beginEpoch(watermarks: [:])
         for input in path.inputs {
             guard let shard: ViewShard = shards.shard(.views, of: input.owner) else {
-                throw GraphError("the lane has no rows of \(input.owner.label)")
+                throw GraphError("the dataflow has no rows of \(input.owner.label)")
             }
             let end: Int32 = shard.assumeIsolated { $0.extent.slotEnd }
             // Each part costs a scan of the shard's later changes, but there are none between two epochs.

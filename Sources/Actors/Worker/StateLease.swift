@@ -128,7 +128,7 @@ extension WorkerDataflow {
             for kind in [ShardSet.Kind.views, .errors] {
                 guard let own: ViewShard = borrowers.shard(kind, of: id),
                     let other = shards.shard(kind, of: lease.lender)
-                else { throw GraphError("\"\(lease.lender.label)\" has no rows to lend") }
+                else { throw GraphError("\"\(lease.lender.label)\" has no rows to share") }
                 pairs.append((own, other))
             }
         }

@@ -30,7 +30,7 @@ package final class StepCollector: Sendable {
         let result = await withTaskCancellationHandler {
             await withCheckedContinuation { continuation in
                 let closed = state.withLock { state -> String? in
-                    precondition(state.pending[dataflow] == nil, "lane \(dataflow.rawValue) runs two steps at once")
+                    precondition(state.pending[dataflow] == nil, "dataflow \(dataflow.rawValue) runs two steps at once")
                     let closed = state.closed ?? (Task.isCancelled ? cancelled : nil)
                     if closed == nil { state.pending[dataflow] = Pending(missing: workerCount, waiter: continuation) }
                     return closed

@@ -381,7 +381,7 @@ package actor WorkerActor {
 
     private func dataflow(_ id: DataflowID) -> WorkerDataflow {
         guard let dataflow = dataflows.first(where: { $0.id == id }) else {
-            preconditionFailure("no lane \(id.rawValue)")
+            preconditionFailure("the worker has no dataflow \(id.rawValue)")
         }
         return dataflow
     }
@@ -390,7 +390,7 @@ package actor WorkerActor {
 
     func openDataflow(_ id: DataflowID) {
         if isClosed { return }
-        precondition(!dataflows.contains { $0.id == id }, "lane \(id.rawValue) is open")
+        precondition(!dataflows.contains { $0.id == id }, "dataflow \(id.rawValue) is already open")
         let dataflow = WorkerDataflow(
             id: id, index: index, fabric: fabric, service: service,
             owners: dataflows.first?.owners ?? fabric.placement.owners, activity: activity)
@@ -450,11 +450,13 @@ package actor WorkerActor {
     func install(_ setup: DataflowSetup, into id: DataflowID) throws(GraphError) -> ShardSet {
         if isClosed { return ShardSet() }
         let dataflow = dataflow(id)
-        precondition(!dataflow.isRunning, "installing into lane \(id.rawValue) within a step")
+        precondition(!dataflow.isRunning, "installing into dataflow \(id.rawValue) within a step")
         var inherited: [RelationID: ViewShard] = [:]
         for (sink, former) in setup.inherited ?? [:] {
             inherited[sink] = departed.removeValue(forKey: former)?.shard
-            if inherited[sink] == nil { throw GraphError("no lane has left changes for sink \(sink.label)") }
+            if inherited[sink] == nil {
+                throw GraphError("no dataflow has handed over its pending changes for sink \(sink.label)")
+            }
         }
         // Changes that are still kept for these sinks come from builds that were given up.
         let names = Set(setup.nodes.compactMap { if case .sink(let sink) = $0.kind { sink.id } else { nil } })
@@ -579,7 +581,7 @@ package actor WorkerActor {
     /// Removes the operators, shards and sinks of relations, and stops reading for removed tables.
     func remove(_ names: Set<RelationID>, nodes: Set<OperatorID>, from id: DataflowID) {
         guard let dataflow = dataflows.first(where: { $0.id == id }) else { return }
-        precondition(!dataflow.isRunning, "removing from lane \(id.rawValue) within a step")
+        precondition(!dataflow.isRunning, "removing from dataflow \(id.rawValue) within a step")
         // A `giveUp` message for them may still be in the mailbox. Later it would hit operators that reuse their ids.
         takeMail(isWithinStep: true)
         dataflow.remove(names, nodes: nodes)
@@ -618,7 +620,7 @@ package actor WorkerActor {
     func mergeSlice(_ partialBackfill: PartialBackfill, from id: DataflowID) throws(GraphError) -> StepReport {
         var report: StepReport = StepReport(worker: index, sources: [], bytesRead: [:])
         guard !isClosed else { return report }
-        precondition(!dataflow(.main).isRunning && !dataflow(id).isRunning, "splicing within a step")
+        precondition(!dataflow(.main).isRunning && !dataflow(id).isRunning, "merging a partial backfill within a step")
         dataflow(.main).copyFeed?.dropAll()
         report.spliced = try dataflow(.main).mergeSlice(partialBackfill, from: dataflow(id))
         return report

@@ -65,7 +65,7 @@ extension WorkerDataflow {
         guard let (node, equivalent) = lease.equivalents.first, let epoch: Epoch = finishedEpoch,
             let own: ViewShard = shards.tables[table], let lender: ViewShard = shards.tables[lease.lender],
             let borrowed: BorrowedRows = own.assumeIsolated({ $0.borrowed })
-        else { throw GraphError("\"\(lease.lender.label)\" has no rows to lend") }
+        else { throw GraphError("\"\(lease.lender.label)\" has no rows to share") }
         let left: BorrowedRows = try worker.moveRows(
             borrowed, from: equivalent, to: node, after: epoch.rawValue, hasOwnValues: rows.hasOwnValues)
         own.assumeIsolated { $0.takeRows(of: lender, leaving: left) }

@@ -196,8 +196,8 @@ final class WorkerDataflow {
     func owns(_ partition: Int) -> Bool { partition % fabric.workerCount == index }
 
     func begin(_ plan: StepPlan) {
-        precondition(running == nil, "lane \(id.rawValue) begins step \(plan.step) within step \(step)")
-        precondition(plan.step == step + 1, "lane \(id.rawValue) begins step \(plan.step) after \(step)")
+        precondition(running == nil, "dataflow \(id.rawValue) begins step \(plan.step) within step \(step)")
+        precondition(plan.step == step + 1, "dataflow \(id.rawValue) begins step \(plan.step) after \(step)")
         step = plan.step
         takeLimits(of: plan)
         watched.begin(plan, from: reached)
@@ -282,11 +282,12 @@ final class WorkerDataflow {
         }
         if running == nil || step > self.step {
             precondition(
-                step == self.step + 1, "a message of step \(step) reached lane \(id.rawValue) at step \(self.step)")
+                step == self.step + 1, "a message of step \(step) reached dataflow \(id.rawValue) at step \(self.step)")
             early.append((sender, step, message, bytes))
             return
         }
-        precondition(step == self.step, "a message of step \(step) reached lane \(id.rawValue) at step \(self.step)")
+        precondition(
+            step == self.step, "a message of step \(step) reached dataflow \(id.rawValue) at step \(self.step)")
         if DataflowMove.owns(message) {
             receiveMoved(message)
         } else if case .rows(let edge, let row) = message, let read: SharedRead = running?.shared[edge] {

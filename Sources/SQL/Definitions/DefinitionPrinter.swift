@@ -172,7 +172,7 @@ struct DefinitionPrinter {
 
     private func viewSyntax() throws(Failure) -> CreateViewSyntax {
         guard let view: CreateViewSyntax = try StatementParser.stored(relation.statement).view else {
-            throw Failure(.internalError, "the stored statement of view \"\(relation.name)\" is not one")
+            throw Failure(.internalError, "the stored statement of view \"\(relation.name)\" is not valid")
         }
         return view
     }

@@ -27,7 +27,7 @@ package struct DefinitionSyntax {
 
     /// Call it on a compiler's thread.
     init(parsing statement: String) throws(Failure) {
-        let refusal = Failure(.internalError, "the stored statement is no definition")
+        let refusal = Failure(.internalError, "the stored statement is not a CREATE statement")
         guard let written = CreateHeader(statement) else { throw refusal }
         // The parser's locations count from the first word.
         let whole = SourceText(written.plain)

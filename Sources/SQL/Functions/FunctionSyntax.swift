@@ -114,7 +114,7 @@ struct FunctionSyntax: Sendable {
     /// Parses the statement of a function that was accepted before.
     init(stored statement: String) throws(Failure) {
         guard case .own(let create as CreateFunction) = try StatementParser.stored(statement) else {
-            throw Failure(.internalError, "the stored statement of a function is not one")
+            throw Failure(.internalError, "the stored statement of a function is not valid")
         }
         self = create.syntax
     }

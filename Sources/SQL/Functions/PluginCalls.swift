@@ -78,7 +78,8 @@ extension ExpressionBinder {
         let signatures: [[DataType]] = all.map { $0.signature.arguments.map(\.type) }
         let operands: [Bound] = try bindAll(call.arguments)
         guard call.argumentNames.allSatisfy({ $0 == nil }) else {
-            throw missing(call, operands, location, hint: "A plug-in's function takes its arguments by their places.")
+            throw missing(
+                call, operands, location, hint: "A plug-in's function takes its arguments by position, not by name.")
         }
         let place: Int
         do { place = try choose(signatures, call, operands, location) } catch {

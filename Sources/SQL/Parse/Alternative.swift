@@ -11,7 +11,7 @@ enum Alternative {
             return
                 "Create another table over the same records, with WITH (topic = '…'), or change the pipeline's file and run it with --replace."
         case PG_QUERY__NODE__NODE_CLUSTER_STMT:
-            return "There is no need to: state is tidied as it changes."
+            return "It is not needed, because state is cleaned up as it changes."
         case PG_QUERY__NODE__NODE_CREATE_FUNCTION_STMT, PG_QUERY__NODE__NODE_DO_STMT, PG_QUERY__NODE__NODE_CALL_STMT:
             return "Write a function with LANGUAGE sql, or a view; other views can read that."
         case PG_QUERY__NODE__NODE_CREATE_TRIG_STMT, PG_QUERY__NODE__NODE_RULE_STMT:

@@ -73,7 +73,7 @@ struct ColumnDefinition {
             let commands: [TreeReader.Node] = TreeReader.list(statement.cmds, statement.n_cmds)
             guard commands.count == 1, let added: TreeReader.Node = commands[0].pointee.alter_table_cmd.pointee.def,
                 added.pointee.node_case == PG_QUERY__NODE__NODE_COLUMN_DEF
-            else { throw Failure(.syntaxError, "that is no definition of a column") }
+            else { throw Failure(.syntaxError, "the text is not a column definition") }
             let definition: PgQuery__ColumnDef = added.pointee.column_def.pointee
             column = try reader.column(definition)
             for item in TreeReader.list(definition.constraints, definition.n_constraints) {

@@ -85,7 +85,7 @@ extension StatementParser {
                     ?? ExpressionSyntax(kind: .null, location: 0)
             }
             guard case .cast(_, let type) = cast.kind else {
-                throw Failure(.syntaxError, "this is no type", at: cast.location)
+                throw Failure(.syntaxError, "the text is not the name of a type", at: cast.location)
             }
             let isOID: Bool = type.name == "oid" && !type.isArray
             types.append(ColumnSchema(name: "", type: isOID ? .bigint : try TypeNames.resolve(type).type))

@@ -104,7 +104,7 @@ final class StateMatch {
         let own: Flow = try flow(view.inputs[0])
         let earlier: Flow = try flow(former.inputs[0])
         guard let values: [Expression] = columns(of: own, view.types, from: earlier) else {
-            throw .noStart("its rows cannot be made of those that it has now")
+            throw .noStart("its new rows cannot be computed from the rows that it has now")
         }
         var step: StateConversion.Step = rowStep(from: former, port: 0, values)
         // A snapshot leaves out the rows of a view that only filters and projects the results of one operator.

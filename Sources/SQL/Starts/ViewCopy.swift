@@ -99,7 +99,7 @@ extension Lowering {
     func rows(of copy: ViewCopy, for leaf: Plan.Leaf) throws(Failure) -> Lowered {
         guard let view: Relation = catalog[leaf.id],
             let create: CreateViewSyntax = try StatementParser.stored(view.statement).view
-        else { throw PlanCheck.defect("a copy of what is no view", after: "merging versions") }
+        else { throw PlanCheck.defect("a copy of a relation that is not a view", after: "merging versions") }
         var options = try ViewOptions(create)
         let rows: Lowered = try view.style.apply { () throws(Failure) in
             try StartOrder(parts: copy.parts, joinsPlainly: false).rows(&options, self)

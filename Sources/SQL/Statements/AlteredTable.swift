@@ -370,13 +370,13 @@ struct AlteredTable {
         catalog.replaced = table.id
         do throws(Failure) {
             guard case .createTable(var syntax) = try StatementParser.stored(text) else {
-                throw Failure(.syntaxError, "that is no definition of a column")
+                throw Failure(.syntaxError, "the text is not a column definition")
             }
             syntax.name = NameSyntax(table)
             catalog.searchPath = [Namespace.standard] + catalog.searchPath
             let made: Relation = try TableBinder.bind(syntax, text, catalog: catalog, binder.connectors).0.relation
             guard let schema: TableSchema = made.schema, schema.columns.count == columns.count else {
-                throw Failure(.syntaxError, "that is no definition of a column")
+                throw Failure(.syntaxError, "the text is not a column definition")
             }
             return (made, schema)
         } catch {

@@ -155,7 +155,8 @@ extension StatementBinder {
         for option in options {
             if !known.contains(where: { $0.name == option.name }), others.contains(where: { $0.name == option.name }) {
                 throw Failure(
-                    .invalidParameterValue, "option \"\(option.name)\" is not one of a connection", at: option.location,
+                    .invalidParameterValue, "option \"\(option.name)\" is not an option of a connection",
+                    at: option.location,
                     hint:
                         "Give it to the source or the sink. A connection has \(known.map(\.name).joined(separator: ", "))."
                 )
@@ -174,7 +175,7 @@ extension StatementBinder {
         connection.options = CertificateDefault.completing(
             connection.options, connector: connection.connector, after: former)
         guard connection != catalog.connections[connection.name] else {
-            return .nothing(notice: "connection \"\(connection.name)\" is so already, skipping")
+            return .nothing(notice: "connection \"\(connection.name)\" already has these options, skipping")
         }
         return .change([.connection(connection.name, connection)], tag: tag)
     }

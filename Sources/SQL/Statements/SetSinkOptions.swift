@@ -21,7 +21,9 @@ struct SetSinkOptions: CustomStatement {
         if let other: OptionSyntax = options.first(where: { !allowed.contains($0.name) }) {
             throw Failure(
                 .invalidParameterValue, "option \"\(other.name)\" of a sink cannot be set", at: other.location,
-                hint: "These can: \(allowed.sorted().joined(separator: ", ")). A release changes the others.")
+                hint:
+                    "These options can be set: \(allowed.sorted().joined(separator: ", ")). A release changes the others."
+            )
         }
         var operations: [CatalogOperation] = []
         let values: [OptionValue] = options.filter { $0.name != Promise.option }.map {

@@ -192,7 +192,7 @@ extension PatternSyntax.Term {
             guard !term.mayBeEmpty else {
                 throw .unsupported(
                     "repeating a part of a pattern that may be empty", at: location,
-                    hint: "Let it need a row: (a+ | b)*.")
+                    hint: "Make the repeated part require at least one row, as in (a+ | b)*.")
             }
             for _ in 0..<least { try term.compile(into: &steps, at: location) }
             var choices: [Int] = []

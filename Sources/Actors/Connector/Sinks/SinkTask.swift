@@ -332,7 +332,8 @@ package actor SinkTask {
     private func hasRefusedRowChanged(since epoch: Epoch) async throws(ConnectorError) -> Bool {
         guard await log.byteCount(leftAt: epoch) < SinkLog.leftBytesMax else {
             throw ConnectorError(
-                "more than \(SinkLog.leftBytesMax >> 20) MiB of one batch were refused; RESYNC begins anew")
+                "more than \(SinkLog.leftBytesMax >> 20) MiB of one batch were refused; ALTER SINK … RESYNC writes all rows again"
+            )
         }
         if corrections?.hasChanged(refusal.row) == true { return true }
         let (began, newest): (Int64, Epoch) = (MonotonicClock.nanoseconds, try await feed.newest().epoch)

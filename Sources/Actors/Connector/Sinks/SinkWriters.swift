@@ -155,7 +155,8 @@ package actor SinkWriters: SinkTarget {
 
     private func shares(of record: SinkRecord) throws(ConnectorError) -> SinkShares {
         guard let shares: SinkShares = SinkShares(record.note) else {
-            throw ConnectorError("the record of its last batch is damaged; RESYNC begins anew", isFinal: true)
+            throw ConnectorError(
+                "the record of its last batch is damaged; ALTER SINK … RESYNC writes all rows again", isFinal: true)
         }
         return shares
     }

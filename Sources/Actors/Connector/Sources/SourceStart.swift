@@ -94,7 +94,7 @@ package struct SourceStart: Sendable {
     private func steps(from plan: Plan?) throws(ConnectorError) -> [SplitMove.Step]? {
         switch SplitMove.decide(task: index, of: group, at: version, stored: plan) {
         case .wait: return nil
-        case .giveUp: throw ConnectorError("the source has changed, and this node is behind")
+        case .giveUp: throw ConnectorError("the source has changed, and this node does not have its new definition yet")
         case .read(let steps): return steps
         }
     }

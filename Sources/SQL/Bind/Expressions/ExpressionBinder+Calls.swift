@@ -60,7 +60,8 @@ extension ExpressionBinder {
                 "function \(call.name)()", at: location,
                 hint: call.name == "nextval"
                     ? "Give the column the type serial or bigserial."
-                    : "Views are functions of the log: what is random comes with the records.")
+                    : "A view must give the same rows each time it is computed. Put the random value into the records, for example with a column's DEFAULT."
+            )
         }
         if Self.otherClocks.contains(call.name) {
             throw .unsupported(

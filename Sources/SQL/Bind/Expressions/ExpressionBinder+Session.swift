@@ -29,7 +29,9 @@ extension Failure {
     static func volatile(_ what: String, at location: Int?) -> Failure {
         .unsupported(
             "\(what) in a materialized view or a sink", at: location,
-            hint: "Views are functions of the log: what is random comes with the records.")
+            hint:
+                "A view must give the same rows each time it is computed. Put the random value into the records, for example with a column's DEFAULT."
+        )
     }
 }
 

@@ -70,7 +70,8 @@ final class PatternBinder {
     private func compiled() throws(Failure) -> RowPattern {
         guard !syntax.term.mayBeEmpty else {
             throw .unsupported(
-                "a pattern that matches no row at all", at: syntax.location, hint: "Let it need one, as a+ does.")
+                "a pattern that matches no row at all", at: syntax.location,
+                hint: "Make the pattern require at least one row, for example with a+ instead of a*.")
         }
         var pattern = RowPattern()
         try syntax.term.compile(into: &pattern.steps, at: syntax.location)

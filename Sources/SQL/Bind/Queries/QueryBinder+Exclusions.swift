@@ -36,7 +36,7 @@ extension QueryBinder {
     private func condition(_ text: String, over columns: [Scope.Column]) throws(Failure) -> Expression {
         guard case .query(let query) = try StatementParser.stored("SELECT WHERE \(text)"),
             case .select(let select) = query.body, let syntax: ExpressionSyntax = select.condition
-        else { throw Failure(.internalError, "the stored condition \(text) is not one") }
+        else { throw Failure(.internalError, "the stored condition \(text) is not valid") }
         let scope: Scope = try Self.scope(columns, nil, default: nil, at: nil)
         return try ExpressionBinder(scope: scope, clause: "CHECK", queries: self).condition(syntax, "CHECK")
     }

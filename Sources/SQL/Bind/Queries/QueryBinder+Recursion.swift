@@ -30,7 +30,9 @@ extension QueryBinder {
         else {
             throw .unsupported(
                 "WITH RECURSIVE over columns of the query around it", at: location,
-                hint: "Take them into the table's own columns, and compare these outside.")
+                hint:
+                    "Select the values as columns of the recursive query, and compare them with the outer columns in the query that reads it."
+            )
         }
         var result: BoundQuery = part
         result.plan = .selecting(unnested.plan, Array(part.columns.indices) + carried)
@@ -84,7 +86,7 @@ extension QueryBinder {
         guard !inner.contains(where: { $0.name == name || $0.base.plan.scans(name) || $0.step.plan.scans(name) }) else {
             throw .unsupported(
                 "WITH RECURSIVE in the recursive part of another one", at: location,
-                hint: "Make the inner one a table of its own before it.")
+                hint: "Define the inner recursive query separately, earlier in the WITH clause.")
         }
         if uses.count > 1 {
             throw Failure(

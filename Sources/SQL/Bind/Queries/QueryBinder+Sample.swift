@@ -6,7 +6,7 @@ extension QueryBinder {
         guard mode == .adHoc || allowsSystem else {
             throw .unsupported(
                 "TABLESAMPLE", at: percent.location,
-                hint: "A view is a function of the log: nothing in it may be random.")
+                hint: "A view must give the same rows each time it is computed, so nothing in it may be random.")
         }
         let binder: ExpressionBinder = ExpressionBinder(scope: Scope(), clause: "TABLESAMPLE", queries: self)
         let number: ColumnSchema = ColumnSchema(name: "TABLESAMPLE", type: .double)

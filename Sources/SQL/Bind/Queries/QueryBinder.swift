@@ -477,7 +477,7 @@ final class QueryBinder {
     ) {
         let query: BoundQuery = try inlining(relation, at: location) { () throws(Failure) in
             guard let view: CreateViewSyntax = try StatementParser.stored(relation.statement).view else {
-                throw Failure(.internalError, "the stored statement of view \"\(relation.name)\" is not one")
+                throw Failure(.internalError, "the stored statement of view \"\(relation.name)\" is not valid")
             }
             var query: BoundQuery = try bind(view.query, isTop: true)
             // Earlier releases put the columns of USING first in `t.*`, and their views keep that order.

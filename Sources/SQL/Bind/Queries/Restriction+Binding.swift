@@ -259,7 +259,11 @@ extension RowCondition {
         let wanted: (test: Expression, subqueries: [Plan])
         do throws(Failure) { wanted = try meaning(of: styled) } catch { throw error.withoutLocation }
         if wanted.test.isVolatile {
-            throw .unsupported("a volatile function in a policy", at: nil, hint: "Subscribers could not follow it.")
+            throw .unsupported(
+                "a volatile function in a policy", at: nil,
+                hint:
+                    "Its result can change without a change of the rows, so subscriptions could not be kept up to date."
+            )
         }
         // With its constants written out, a condition seldom needs the settings.
         let plain: RowCondition = self

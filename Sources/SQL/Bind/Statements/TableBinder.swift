@@ -90,7 +90,7 @@ enum TableBinder {
             })
         {
             deployment.notice =
-                "\"\(name)\" begins with the records that are left of topic \"\(topic)\"; ALTER TABLE \(SQLText.typed(other)) keeps what came of the deleted ones"
+                "\"\(name)\" begins with the records that are left of topic \"\(topic)\"; ALTER TABLE \(SQLText.typed(other)) keeps the results that were computed from the deleted ones"
         }
         if version != nil { deployment.relation.orders = old?.orders }
         if catalog.emptiesNewTables, options.source.isPushed, options.topic == nil, version == nil {
