@@ -15,9 +15,9 @@ package actor ViewShard {
     package nonisolated let id: RelationID
     package nonisolated let worker: Int
     nonisolated let executor: WorkerExecutor
-    private var table: ViewTable
+    var table: ViewTable
     /// For a keyed table, the rows of its operator. They replace `table`, which stays empty.
-    private var upserted: TableRows?
+    private(set) var upserted: TableRows?
     /// For a view whose new version has taken its table, the rows that queries read instead of `table`.
     private(set) var left: PreviousRows?
     /// The old versions of the view that still read `table`. Its history is kept as long as they exist.
@@ -27,9 +27,9 @@ package actor ViewShard {
     /// For a table that borrows, the lender's rows in the borrower's columns.
     private(set) var borrowed: BorrowedRows?
     var indexing: Indexing = Indexing()
-    private var clock: ShardClock = ShardClock()
+    private(set) var clock: ShardClock = ShardClock()
     /// Versions below this are not kept.
-    private var forgotten: Epoch = .min
+    var forgotten: Epoch = .min
     /// Set if the view is no longer kept up to date: the only epoch that can still be read, if there is one.
     private var last: (epoch: Epoch?, Void)?
     /// Up to this epoch the relation was not here, or it had other rows in another shard.
@@ -243,178 +243,22 @@ package actor ViewShard {
         forEachFormer { $0.resume(at: epoch) }
     }
 
-    /// The changes that a sink has not written, as a table of a snapshot: each row with the epoch of its change.
-    nonisolated func changeTable(_ name: String, place: StatePlacement) -> StateTable {
-        StateTable(
-            name: name, place: place, types: assumeIsolated { $0.table.types } + [.bigint],
-            write: { [self] body in
-                for (epoch, changes) in assumeIsolated({ $0.changes }) {
-                    for var delta in changes {
-                        delta.columns.append(
-                            Column(type: .bigint, count: delta.count) { (out: UnsafeMutableBufferPointer<Int64>) in
-                                out.initialize(repeating: epoch.rawValue)
-                            })
-                        body(0, delta)
-                    }
-                }
-            },
-            read: { [self] rows, _ in
-                var rows = rows
-                let epoch = rows.columns.removeLast().withValues(as: Int64.self) { $0[0] }
-                assumeIsolated { $0.table.apply(rows, epoch: epoch) }
-            })
-    }
+    // MARK: State of the extensions for sinks, dead letters and sizes
 
-    /// What the sink has taken last, what is older than all versions, and each later epoch.
-    ///
-    /// A batch may begin and end between any two of these, on one worker sooner than on another. Rows of a replay are
-    /// newer than what was taken, whatever their numbers are.
-    private var changes: [(epoch: Epoch, changes: [Delta])] {
-        var (parts, first): ([(epoch: Epoch, changes: [Delta])], Epoch) = ([], .min)
-        if let taken {
-            parts.append((taken.upTo, taken.table.backlog(asOf: taken.upTo.rawValue)))
-            first = taken.upTo + 1
-        }
-        parts.append((max(forgotten, first), table.backlog(asOf: forgotten.rawValue)))
-        for epoch in table.epochs(after: forgotten.rawValue) {
-            parts.append((max(Epoch(epoch), first), table.changes(from: epoch - 1, to: epoch)))
-        }
-        return parts
-    }
-
-    // MARK: Changes of a sink
-
-    /// Changes that a sink has taken: those up to an epoch. They are older than all in `table`.
-    private var taken: (table: ViewTable, upTo: Epoch)?
+    /// The changes up to an epoch, which a sink has taken. They are older than all changes in `table`.
+    var taken: (table: ViewTable, upTo: Epoch)?
 
     /// The changes in columns that the sink had before, by ``SinkShape/lastInput``.
     var formers: [Int64: ViewShard] = [:]
 
-    /// The epochs up to which changes were last taken and forgotten. Set them only on a shard without rows.
-    var cuts: (taken: Epoch?, forgotten: Epoch) {
-        get { (taken?.upTo, forgotten) }
-        set {
-            taken = newValue.taken.map { (ViewTable(types: table.types, key: table.key, in: table.home), $0) }
-            forgotten = newValue.forgotten
-        }
-    }
+    /// All rows that the sink's input has produced. They are kept only if the sink will switch to another input.
+    var given: (rows: ViewTable, areNew: Bool)?
 
-    /// Between two steps: adds changes of the next epoch.
-    func add(_ changes: [Delta], epoch: Epoch) {
-        for delta in changes { table.apply(delta, epoch: epoch.rawValue) }
-    }
+    /// For each partition, the lowest offset of a dead letter. nil if dead letters have come since the last search.
+    var firstOffsets: [Int: Int64]?
 
-    /// All rows that an input has given, if the sink is to leave it.
-    private var given: (rows: ViewTable, areNew: Bool)?
-
-    /// Starts to remember arriving rows, so that ``leaveInput()`` can retract them. They also count as changes for the
-    /// sink only if `areNew` is set.
-    func rememberRows(areNew: Bool) { given = (ViewTable(types: table.types, key: table.key, in: table.home), areNew) }
-
-    /// The remembered rows, as a state table for a checkpoint.
-    func givenTable(_ name: String) -> StateTable? { given?.rows.stateTable(name: name, place: .anywhere) }
-
-    /// Retracts the remembered rows, because the sink continues with another input in another dataflow.
-    func leaveInput() {
-        for delta in given?.rows.backlog(asOf: .max) ?? [] { table.apply(delta.negated(), epoch: clock.epoch.rawValue) }
-        given = nil
-        forgetVersions()
-    }
-
-    /// Merges the untaken changes of all epochs, so that the sink takes them in one batch.
-    func forgetVersions() {
-        table.forget(before: .max)
-        forEachFormer { $0.forgetVersions() }
-    }
-
-    /// The net change after one epoch, up to another. nil if the latter was forgotten.
-    ///
-    /// It is kept until later changes are requested. So after a failure, the same changes can be requested again, or
-    /// more.
-    package func take(after epoch: Epoch, upTo end: Epoch) -> [Delta]? {
-        withFormers { $0.takeOwn(after: epoch, upTo: end) }
-    }
-
-    private func takeOwn(after epoch: Epoch, upTo end: Epoch) -> [Delta]? {
-        if let taken, epoch < taken.upTo {
-            if end == taken.upTo { return taken.table.backlog(asOf: end.rawValue) }
-            guard end >= forgotten else { return nil }
-            putBack(taken.table.backlog(asOf: taken.upTo.rawValue), epoch: taken.upTo)
-        }
-        taken = nil
-        guard epoch < end else { return [] }
-        guard end >= forgotten else { return nil }
-        cutOwn(upTo: end)
-        return taken?.table.backlog(asOf: end.rawValue)
-    }
-
-    /// The net change that was not taken, up to an epoch. nil if that was forgotten.
-    package func untaken(upTo end: Epoch) -> [Delta]? {
-        withFormers { end >= $0.forgotten ? $0.table.backlog(asOf: end.rawValue) : nil }
-    }
-
-    /// Adds older changes back to the later ones.
-    private func putBack(_ changes: [Delta], epoch: Epoch) {
-        let whole = ViewTable(types: table.types, key: table.key, in: table.home)
-        for delta in changes { whole.apply(delta, epoch: epoch.rawValue) }
-        let settled = max(epoch, forgotten)
-        for delta in table.backlog(asOf: settled.rawValue) { whole.apply(delta, epoch: settled.rawValue) }
-        table.copyChanges(after: settled.rawValue, to: whole)
-        table = whole
-    }
-
-    /// Separates the changes up to an epoch from later ones.
-    func cut(upTo end: Epoch) {
-        cutOwn(upTo: end)
-        forEachFormer { $0.cutOwn(upTo: end) }
-    }
-
-    private func cutOwn(upTo end: Epoch) {
-        let newer = ViewTable(types: table.types, key: table.key, in: table.home)
-        table.copyChanges(after: end.rawValue, to: newer)
-        table.forget(before: end.rawValue)
-        taken = (table, end)
-        table = newer
-    }
-
-    // MARK: Dead letters of a table
-
-    /// For each partition, the lowest offset of a dead letter. nil if some have come since that was looked up.
-    private var firstOffsets: [Int: Int64]?
-
-    /// Removes the dead letters of records below these offsets, by partition.
-    func dropDeadLetters(below ends: [Int: Int64]) {
-        guard firstOffsets?.contains(where: { $0.value < ends[$0.key] ?? 0 }) != false else { return }
-        var (first, area, gone): ([Int: Int64], BacklogArea, [Delta]) = ([:], BacklogArea(), [])
-        let isLarge: Bool = table.usedByteCount >= BacklogArea.bytesMin
-        table.forEachPart(asOf: .max) { rows in
-            let old: Delta = rows.columns[0].withValues(as: Int32.self) { partitions in
-                rows.columns[1].withValues(as: Int64.self) { offsets in
-                    rows.kept { row in
-                        let (partition, offset): (Int, Int64) = (Int(partitions[row]), offsets[row])
-                        if offset < ends[partition] ?? 0 { return true }
-                        first[partition] = min(first[partition] ?? .max, offset)
-                        return false
-                    }
-                }
-            }
-            if old.count > 0 { gone.append(isLarge ? area.keep(old.negated()) : old.negated()) }
-        }
-        for delta in gone { apply(delta) }
-        firstOffsets = first
-    }
-
-    /// Removes the dead letters of these records.
-    func dismiss(_ dismissed: OffsetSet, remembers: Bool = true) {
-        let gone: [Delta] = newestRows { rows in
-            rows.columns[0].withValues(as: Int32.self) { partitions in
-                rows.columns[1].withValues(as: Int64.self) { offsets in
-                    rows.kept { dismissed.contains(offsets[$0], in: Int(partitions[$0])) }
-                }
-            }
-        }
-        for delta in gone { if remembers { apply(delta.negated()) } else { adopt(delta.negated()) } }
-    }
+    /// Caches ``errorCounts``. nil until they are asked for.
+    var countedErrors: RowErrorCounts?
 
     // MARK: Slices
 
@@ -550,105 +394,6 @@ package actor ViewShard {
     }
 
     var extent: (slotEnd: Int32, layout: Int, bytes: Int) { (source.slotEnd, source.layout, source.rowBytes) }
-
-    package struct Size: Hashable, Sendable, Codable {
-        package var rows: Int
-        package var bytes: Int
-        /// The bytes on disk. nil unless a view's rows have been spilled.
-        package var diskBytes: Int?
-        /// Rows that wait for answers of recorded functions. nil for none.
-        package var waiting: Int?
-        /// How many of the shards have a copy on another node. nil for none.
-        package var copies: Int?
-
-        package init(rows: Int = 0, bytes: Int = 0, diskBytes: Int? = nil) {
-            self.diskBytes = diskBytes
-            self.rows = rows
-            self.bytes = bytes
-        }
-
-        package static func += (first: inout Size, second: Size) {
-            first.rows += second.rows
-            first.bytes += second.bytes
-            if let more: Int = second.waiting { first.waiting = (first.waiting ?? 0) + more }
-            if let more: Int = second.copies { first.copies = (first.copies ?? 0) + more }
-            if let more: Int = second.diskBytes { first.diskBytes = (first.diskBytes ?? 0) + more }
-        }
-    }
-
-    /// The shard's rows and memory. The bytes of a keyed table's rows are counted with its operator.
-    package var size: Size {
-        if let lender { return Size(rows: lender.assumeIsolated { $0.size.rows }) }
-        if let upserted { return Size(rows: upserted.rowCount, bytes: upserted.byteCount) }
-        if let left { return Size(rows: left.slice.rowCount, bytes: left.slice.byteCount) }
-        return Size(
-            rows: table.rowCount, bytes: table.byteCount + (given?.rows.byteCount ?? 0), diskBytes: table.diskBytes)
-    }
-
-    /// The size of a view's shard, with duplicate rows counted once.
-    package var distinctSize: (rows: Int, bytes: Int) {
-        lender?.assumeIsolated { $0.distinctSize } ?? (table.distinctCount, table.byteCount)
-    }
-
-    /// What waits in a shard of dead letters or of a sink. Changes count whether they add or remove a row.
-    private var backlogSize: Size {
-        var size: Size = Size()
-        forEachFormer { size += $0.backlogSize }
-        return [table, taken?.table].reduce(into: size) {
-            $0 += Size(rows: $1?.distinctCount ?? 0, bytes: $1?.usedByteCount ?? 0)
-        }
-    }
-
-    /// Caches ``errorCounts``. nil until they are asked for.
-    private var countedErrors: RowErrorCounts?
-
-    /// Counts the rows of a shard of row errors by their kind.
-    var errorCounts: RowErrorCounts {
-        if let lender { return lender.assumeIsolated { $0.errorCounts } }
-        if let countedErrors { return countedErrors }
-        var counts = RowErrorCounts()
-        table.forEachPart(asOf: .max) { counts.add($0) }
-        countedErrors = counts
-        return counts
-    }
-
-    /// The size of a shard of row errors. Its `rows` leave out those that wait for a recorded function's answer.
-    var sizeOfErrors: Size {
-        if let lender { return lender.assumeIsolated { $0.sizeOfErrors } }
-        var size: Size = backlogSize
-        guard size.rows > 0 else { return size }
-        let waiting: Int = errorCounts.waiting
-        if waiting != 0 { (size.rows, size.waiting) = (table.rowCount - waiting, waiting) }
-        return size
-    }
-
-    /// The sizes of other shards of the same worker, so that the status of thousands of views takes one actor call.
-    package func sizes(of shards: [RelationID: ViewShard]) -> [RelationID: Size] {
-        shards.mapValues { shard in
-            shard.assumeIsolated { shard in
-                var size: Size = shard.size
-                if shard.hasCopy { size.copies = 1 }
-                return size
-            }
-        }
-    }
-
-    /// The sizes of the same worker's dead letters and unwritten changes, added up by relation.
-    package func backlogs(of set: ShardSet) -> [RelationID: Size] {
-        var sizes: [RelationID: Size] = [:]
-        for (id, shard) in set.errors {
-            let size: Size = shard.assumeIsolated { $0.sizeOfErrors }
-            if size.rows > 0 || size.waiting != nil { sizes[id] = size }
-        }
-        for (id, shard) in [set.deadLetters, set.sinks].joined() {
-            let size: Size = shard.assumeIsolated { $0.backlogSize }
-            if size.rows > 0 { sizes[id, default: Size()] += size }
-        }
-        return sizes
-    }
-
-    /// The bytes that the rows occupy, without spare capacity.
-    var usedBytes: Int { table.usedByteCount }
 }
 
 /// Passes a worker's output to a shard on the same thread.

@@ -4,7 +4,10 @@ internal import Dataflow
 internal import Log
 internal import Logging
 
-/// Carries out the effects of the ``EpochDriver``.
+/// Carries out the effects of the ``EpochDriver``, and turns their results into the driver's next events.
+///
+/// The longer effects have files of their own: `Generations+Commands.swift` sends commands to the workers,
+/// `Generations+Epochs.swift` reads and writes the topic of epochs, and `Generations+Suspending.swift` suspends views.
 extension Generations {
     /// Carries out an effect that needs no answer. Returns false for other effects.
     func doAtOnce(_ effect: EpochDriver.Effect) -> Bool {
@@ -99,135 +102,6 @@ extension Generations {
         }
     }
 
-    private func suspend(_ record: ControlRecord.Suspend) async throws(CoordinationError) {
-        var record = record
-        record.author = membership.own?.incarnation
-        var backoff = Backoff(first: .milliseconds(20), most: .seconds(2))
-        while true {
-            do throws(CoordinationError) {
-                _ = try await control.decide(.suspend(record))
-                return
-            } catch {
-                // The views are gone, or suspended already.
-                if error.code == .conflict { return }
-                context.logger.debug("a view could not be suspended yet", metadata: ["error": "\(error)"])
-            }
-            do {
-                try await Task.sleep(for: backoff.next())
-            } catch {
-                throw CoordinationError(.stopped, "the node is stopping")
-            }
-        }
-    }
-
-    private func carryOut(
-        _ command: EpochDriver.Command, _ dataflow: DataflowID, _ group: WorkerGroup
-    ) async throws(CoordinationError) -> [StepReport] {
-        switch command {
-        case .run(let plan):
-            if let start: SnapshotSource = checkpoints.removeValue(forKey: dataflow) {
-                try await group.perform(RestoreDataflow(source: start))
-                context.logger.info("a replay goes on from its checkpoint")
-            }
-            let byMember: [[StepReport]] = try await group.perform(RunStep(plan: plan))
-            if dataflow == .main { copied = byMember.map { $0.compactMap(\.copied).max() ?? 0 } }
-            let reports: [StepReport] = byMember.flatMap { $0 }
-            served.appendTimes.read(reports)
-            return reports.sorted { $0.worker < $1.worker }
-        case .install(var setup, let isNew):
-            if !state.crashes.isEmpty { setup.suspects = state.crashes.values.joined().compactMap(\.records) }
-            setup.looksUpCountedRows = state.wire >= WireVersions.safeDefaults
-            if isNew { try await group.perform(OpenDataflow(dataflow: dataflow)) }
-            let start: SnapshotSource? =
-                dataflow == .main
-                ? nil
-                : try await replays.prepare(
-                    &setup, in: dataflow, owners: current.progress.owners,
-                    from: current.progress.checkpoint(of: dataflow))
-            try await sources.open(setup, group)
-            try await install(setup, dataflow, group)
-            // A checkpoint is restored only before the first step. The main dataflow waits for this installation, and
-            // must not also wait for a checkpoint to be read.
-            checkpoints[dataflow] = current.progress.checkpoint(of: dataflow) == nil ? nil : start
-            if let start, checkpoints[dataflow] == nil { try await group.perform(RestoreDataflow(source: start)) }
-        case .restore(let source):
-            do throws(CoordinationError) {
-                try await group.perform(RestoreDataflow(source: source))
-            } catch {
-                // A single node gives up a snapshot even after a temporary failure, because no other node could take
-                // over.
-                let isDamage = error.code == .sourceFailed
-                guard isDamage || error.code == .superseded && context.cluster == nil, !Task.isCancelled else {
-                    throw error
-                }
-                // The partly restored state is useless. New workers begin with an older snapshot.
-                snapshots.giveUp(source.epoch, error, isDamage: isDamage)
-                mayBeginAgain = true
-                throw CoordinationError(
-                    .superseded, "the snapshot of epoch \(source.epoch) cannot be read: \(error.message)")
-            }
-        case .adopt(let nodes, let tables, let from):
-            replays.release(from)
-            try await group.perform(AdoptDataflow(dataflow: from, nodes: nodes, tables: tables))
-        case .joinSlice(let partialBackfill, let from):
-            replays.release(from)
-            do throws(CoordinationError) {
-                let reports: [StepReport] = try await group.perform(
-                    MergeSlice(partialBackfill: partialBackfill, dataflow: from)
-                ).flatMap {
-                    $0
-                }
-                let sums: [PartialBackfillReport] = reports.compactMap(\.spliced)
-                context.logger.info(
-                    "a slice was joined with the rest",
-                    metadata: [
-                        "read": "\(sums.reduce(0) { $0 + $1.recordsRead })",
-                        "built": "\(sums.reduce(0) { $0 + $1.entriesBuilt })",
-                        "entries": "\(sums.reduce(0) { $0 + $1.entries })",
-                    ])
-                return reports
-            } catch {
-                // Some operators may already have merged the slice, so new workers begin without it.
-                mayBeginAgain = true
-                throw CoordinationError(.superseded, error.message)
-            }
-        case .remove(let names, let nodes, let topics):
-            try await group.perform(RemoveNodes(names: names, nodes: nodes))
-            try await sources.close(topics, group)
-        case .close(let from):
-            replays.release(from)
-            try await group.perform(CloseDataflow(dataflow: from))
-        }
-        return []
-    }
-
-    /// Installs operators. If some cannot be installed, this suspends only the relations that need them.
-    private func install(_ setup: DataflowSetup, _ dataflow: DataflowID, _ group: WorkerGroup)
-        async throws(CoordinationError)
-    {
-        do throws(CoordinationError) {
-            try await group.perform(InstallNodes(setup: setup, dataflow: dataflow))
-        } catch {
-            guard error.code == .refused else { throw error }
-            guard dataflow == .main else { throw CoordinationError(.sourceFailed, error.message) }
-            let idle = state.idle
-            for node in setup.nodes {
-                guard let fault = state.installError(of: [node]) else { continue }
-                let readers = state.readers { $0.id == node.id }
-                for relation in state.catalog.ordered
-                where readers.contains(relation.id) && !state.idle.contains(relation.id) {
-                    let reason = "its plan cannot be run: \(fault)"
-                    try await suspend(
-                        ControlRecord.Suspend(views: [relation.id: relation.sequence], epoch: nil, reason: reason))
-                }
-            }
-            guard state.idle != idle else { throw error }
-            // The workers have a part of the graph. New ones begin without these relations.
-            mayBeginAgain = true
-            throw CoordinationError(.superseded, error.message)
-        }
-    }
-
     /// Asks a node whether it takes part, and waits until it does.
     private func begin(_ other: NodeID, after delay: Int64, _ part: Part) async -> EpochDriver.Event {
         guard let remote = part.remotes.first(where: { $0.node == other }) else {
@@ -241,47 +115,6 @@ extension Generations {
             return .unreached(other, error)
         } catch {
             return .failed(.main, CoordinationError(.stopped, "the generation is over"))
-        }
-    }
-
-    /// Opens the edges once all nodes accept them, and takes over the epochs.
-    private func open(_ part: Part) async throws(CoordinationError) -> EpochDriver.Opening {
-        try await openEdges(of: part)
-        for remote in part.remotes { try await remote.connect() }
-        let cutOff: Set<NodeID> = membership.membersWithoutLog
-        async let release: Void = appends.releaseOthers(and: cutOff)
-        let writer = try await context.openWriter("coordinator")
-        do { try await release } catch { throw error as? CoordinationError ?? CoordinationError(.stopped, "\(error)") }
-        current.epochWriter = writer
-        current.epochLog = try await readEpochs()
-        let (last, beforeLast): (EpochRecord?, EpochRecord?) = (current.epochLog.last, current.epochLog.beforeLast)
-        try await ticks.find()
-        let clock: Int64? = if let last { try await ticks.time(at: last.frontier) } else { nil }
-        try await control.readOn()
-        try await suspendTrapping()
-        let (sinks, unreadable) = try await sinks.open()
-        snapshots.beginRun(of: Term(writer.epoch))
-        var snapshot: SnapshotStart? = try await handedOverStart(after: last, sinks: sinks, part)
-        if snapshot == nil {
-            snapshot = try await snapshots.start(last, clock: clock, sinks: sinks, owners: part.placement.owners)
-        }
-        var opening = EpochDriver.Opening(
-            term: Term(writer.epoch), last: last, clock: clock, sinks: sinks, snapshot: snapshot)
-        (opening.unreadableSinks, opening.beforeLast) = (unreadable, beforeLast)
-        if context.cluster != nil { opening.earlier = current.epochLog.earlier }
-        opening.owners = part.placement.owners
-        return opening
-    }
-
-    /// Suspends each view that has crashed a node twice at the same records, because it would crash this node too.
-    private func suspendTrapping() async throws(CoordinationError) {
-        for (name, crashes) in state.crashes.sorted(by: { $0.key < $1.key }) where crashes.count > 1 {
-            guard let sequence = state.catalog[name]?.sequence else { continue }
-            let reason =
-                "it has ended a node twice, at \(crashes[1].place). "
-                + (crashes[1].kill.map { "The node was killed after \($0)" } ?? state.blame(forCrashIn: [name])
-                    ?? "That is a fault in Dataprism; please report it")
-            try await suspend(ControlRecord.Suspend(views: [name: sequence], epoch: nil, reason: reason))
         }
     }
 
@@ -312,42 +145,6 @@ extension Generations {
             extended[SystemTopic.clock] = before
         }
         return extended
-    }
-
-    // MARK: The epochs' topic
-
-    /// Reads the newest epochs, and waits while the log does not answer.
-    private func readEpochs() async throws(CoordinationError) -> EpochLog {
-        let log: EpochLog = try await EpochLog.read(context, waits: true)
-        try log.checkNewest()
-        return log
-    }
-
-    private func append(_ record: EpochRecord) async throws(CoordinationError) {
-        guard let epochWriter = current.epochWriter else {
-            preconditionFailure("epochs begin after the writer is open")
-        }
-        var record: EpochRecord = record
-        record.clock = try await ticks.time(at: record.frontier)
-        let append: PartitionAppend = try current.epochLog.append(record)
-        let result = try await context.retrying { () async throws(LogError) in
-            do throws(LogError) {
-                return try await epochWriter.append([append], idempotency: nil)
-            } catch {
-                // Callers that change the catalog or want a snapshot wait for an epoch. They must not wait until
-                // somebody makes room on the disk.
-                if error.code == .diskFull {
-                    snapshots.end(CoordinationError(error))
-                    changes.end(
-                        CoordinationError(
-                            .diskFull,
-                            "the change is recorded, and takes effect once the log's disk has free space: \(error.message)"
-                        ))
-                }
-                throw error
-            }
-        }
-        current.epochLog.stored(at: result.firstOffsets.first ?? 0, count: append.count)
     }
 }
 

@@ -1,0 +1,100 @@
+package import Dataflow
+
+/// Reports how many rows a shard holds, and how much memory and disk they take.
+extension ViewShard {
+    package struct Size: Hashable, Sendable, Codable {
+        package var rows: Int
+        package var bytes: Int
+        /// The bytes on disk. nil unless a view's rows have been spilled.
+        package var diskBytes: Int?
+        /// Rows that wait for answers of recorded functions. nil for none.
+        package var waiting: Int?
+        /// How many of the shards have a copy on another node. nil for none.
+        package var copies: Int?
+
+        package init(rows: Int = 0, bytes: Int = 0, diskBytes: Int? = nil) {
+            self.diskBytes = diskBytes
+            self.rows = rows
+            self.bytes = bytes
+        }
+
+        package static func += (first: inout Size, second: Size) {
+            first.rows += second.rows
+            first.bytes += second.bytes
+            if let more: Int = second.waiting { first.waiting = (first.waiting ?? 0) + more }
+            if let more: Int = second.copies { first.copies = (first.copies ?? 0) + more }
+            if let more: Int = second.diskBytes { first.diskBytes = (first.diskBytes ?? 0) + more }
+        }
+    }
+
+    /// The shard's rows and memory. The bytes of a keyed table's rows are counted with its operator.
+    package var size: Size {
+        if let lender { return Size(rows: lender.assumeIsolated { $0.size.rows }) }
+        if let upserted { return Size(rows: upserted.rowCount, bytes: upserted.byteCount) }
+        if let left { return Size(rows: left.slice.rowCount, bytes: left.slice.byteCount) }
+        return Size(
+            rows: table.rowCount, bytes: table.byteCount + (given?.rows.byteCount ?? 0), diskBytes: table.diskBytes)
+    }
+
+    /// The size of a view's shard, with duplicate rows counted once.
+    package var distinctSize: (rows: Int, bytes: Int) {
+        lender?.assumeIsolated { $0.distinctSize } ?? (table.distinctCount, table.byteCount)
+    }
+
+    /// What waits in a shard of dead letters or of a sink. Changes count whether they add or remove a row.
+    private var backlogSize: Size {
+        var size: Size = Size()
+        forEachFormer { size += $0.backlogSize }
+        return [table, taken?.table].reduce(into: size) {
+            $0 += Size(rows: $1?.distinctCount ?? 0, bytes: $1?.usedByteCount ?? 0)
+        }
+    }
+
+    /// Counts the rows of a shard of row errors by their kind.
+    var errorCounts: RowErrorCounts {
+        if let lender { return lender.assumeIsolated { $0.errorCounts } }
+        if let countedErrors { return countedErrors }
+        var counts = RowErrorCounts()
+        table.forEachPart(asOf: .max) { counts.add($0) }
+        countedErrors = counts
+        return counts
+    }
+
+    /// The size of a shard of row errors. Its `rows` leave out those that wait for a recorded function's answer.
+    var sizeOfErrors: Size {
+        if let lender { return lender.assumeIsolated { $0.sizeOfErrors } }
+        var size: Size = backlogSize
+        guard size.rows > 0 else { return size }
+        let waiting: Int = errorCounts.waiting
+        if waiting != 0 { (size.rows, size.waiting) = (table.rowCount - waiting, waiting) }
+        return size
+    }
+
+    /// The sizes of other shards of the same worker, so that the status of thousands of views takes one actor call.
+    package func sizes(of shards: [RelationID: ViewShard]) -> [RelationID: Size] {
+        shards.mapValues { shard in
+            shard.assumeIsolated { shard in
+                var size: Size = shard.size
+                if shard.hasCopy { size.copies = 1 }
+                return size
+            }
+        }
+    }
+
+    /// The sizes of the same worker's dead letters and unwritten changes, added up by relation.
+    package func backlogs(of set: ShardSet) -> [RelationID: Size] {
+        var sizes: [RelationID: Size] = [:]
+        for (id, shard) in set.errors {
+            let size: Size = shard.assumeIsolated { $0.sizeOfErrors }
+            if size.rows > 0 || size.waiting != nil { sizes[id] = size }
+        }
+        for (id, shard) in [set.deadLetters, set.sinks].joined() {
+            let size: Size = shard.assumeIsolated { $0.backlogSize }
+            if size.rows > 0 { sizes[id, default: Size()] += size }
+        }
+        return sizes
+    }
+
+    /// The bytes that the rows occupy, without spare capacity.
+    var usedBytes: Int { table.usedByteCount }
+}
