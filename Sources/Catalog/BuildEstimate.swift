@@ -2,7 +2,7 @@
 package struct BuildEstimate: Sendable {
     /// Operators with state that it shares with relations that are there, or whose state its own operators take.
     package var kept: [GraphNode] = []
-    /// Its other operators with state.
+    /// The operators with state that are not in ``kept``, and so must be built.
     package var built: [GraphNode] = []
     /// The relations whose state or rows it is built from.
     package var fromState: Set<RelationID> = []

@@ -1,6 +1,6 @@
 /// An entry is what users know by one name. It stands here as its version that serves. Releases may keep others beside that.
 extension CatalogState {
-    /// In order of creation.
+    /// The active relations, in order of creation.
     package var entries: [Relation] { ordered.filter { $0.inactive == nil } }
 
     package func entries(with trait: Relation.Trait) -> [Relation] {

@@ -17,7 +17,7 @@ extension Relation: Listed {
         case amended
         /// It has a memory limit of its own.
         case memory
-        /// Its plan may have a fault that this release has corrected.
+        /// The relation's plan may have a fault that this release has corrected.
         case unreviewed
         case sink, function, expectation, alert, plugins, inactive, type, recorded
     }

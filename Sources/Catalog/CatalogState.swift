@@ -9,7 +9,7 @@ package struct CatalogState: Sendable {
     package private(set) var relations: Listing<Relation> = Listing()
     /// See ``show(former:)``.
     private var former: [RelationID: Relation] = [:]
-    /// By name, as folded by SQL (lower case unless quoted).
+    /// The id that each name stands for. Names are as SQL folds them: lower case unless they were quoted.
     package private(set) var bindings: SortedMap<String, RelationID> = SortedMap()
     /// For each name of a function in SQL, the ``FunctionHead/signature``s that it has in any schema.
     private(set) var signatures: [String: Set<String>] = [:]
@@ -18,7 +18,7 @@ package struct CatalogState: Sendable {
     private static let firstNamespaces: [String: Namespace] = [
         Namespace.standard: Namespace(name: Namespace.standard, number: 0)
     ]
-    /// By name.
+    /// The connections, by name.
     package private(set) var connections: [String: Connection] = [:]
     /// By topic, the amendments of its last table, which was dropped. The next table over it gets them.
     package private(set) var leftAmendments: [String: [Amendment]] = [:]

@@ -21,7 +21,7 @@ package struct Expectation: Hashable, Sendable, Codable {
 
 /// Marks a table that has the states of an alert. The coordinator runs the query, and writes them.
 package struct Alert: Hashable, Sendable, Codable {
-    /// As it was written, and what its names stood for then.
+    /// The alert's query as it was written. ``inputs`` has what its names stood for at that time.
     package var query: String
     package var inputs: [String: RelationID] = [:]
     /// The columns that tell one firing from another, and the other ones.

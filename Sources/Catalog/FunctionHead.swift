@@ -6,7 +6,7 @@ package struct FunctionHead: Hashable, Sendable, Codable {
     package struct Parameter: Hashable, Sendable, Codable {
         package var name: String?
         package var type: DataType
-        /// As it was written. nil if it has none.
+        /// The parameter's default as it was written, or nil if it has none.
         package var standard: String?
 
         package init(name: String?, type: DataType, standard: String?) {

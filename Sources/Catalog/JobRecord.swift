@@ -38,7 +38,7 @@ package indirect enum JobRecord: Hashable, Sendable {
         }
     }
 
-    /// As lists show it, and as it is stored.
+    /// The job's state as lists show it and as it is stored.
     package var state: String {
         switch self {
         case .release(let release): release.state.rawValue
@@ -84,9 +84,9 @@ package struct ErasureRecord: Hashable, Sendable {
         package var topic: String
         /// The records that go.
         package var records: OffsetSet = OffsetSet()
-        /// Those of the topic that the table was copied from.
+        /// The records to erase in the topic that the table was copied from.
         package var formerRecords: OffsetSet = OffsetSet()
-        /// Those of topics that no table reads. nil if there are none.
+        /// The records to erase in topics that no table reads, or nil if there are none.
         package var unreadRecords: [String: OffsetSet]?
         package var acceptsLoss: Bool
 

@@ -23,7 +23,7 @@ package struct KnownNodes: Sendable {
     }
 
     private struct Facts: Sendable {
-        /// Of its equivalents.
+        /// The name of the group of equivalent nodes that the node belongs to.
         var name: OperatorID
         var hash: Int = 0
         var isShareable: Bool = false
@@ -31,7 +31,7 @@ package struct KnownNodes: Sendable {
         var cuts: Set<Relation.TrimPoint> = []
     }
 
-    /// By the hash of their key.
+    /// The groups of equivalent nodes, by the hash of their key.
     private var equivalents: SortedMap<Int, [Equivalents]> = SortedMap()
     private var facts: SortedMap<OperatorID, Facts> = SortedMap()
 

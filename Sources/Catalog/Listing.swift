@@ -8,7 +8,9 @@ package protocol Listed: Sendable {
     var traits: [Trait] { get }
 }
 
-/// Items in order, which are found by their id or by a trait. A copy shares what it does not change.
+/// An ordered collection whose items can also be looked up by id or by trait. The catalog keeps its relations and
+/// operators in listings. A copy shares everything that it does not change, so changing a copy of a large listing is
+/// cheap.
 package struct Listing<Item: Listed>: Sendable {
     private struct Position: Comparable, Sendable {
         var rank: Int64
@@ -37,17 +39,17 @@ package struct Listing<Item: Listed>: Sendable {
     package var count: Int { items.count }
     package var isEmpty: Bool { items.isEmpty }
     package var keys: [Item.ID] { places.keys }
-    /// In order. The first call after a change copies all of them.
+    /// All items in order. The first call after a change copies all of them.
     package var values: [Item] { items.values }
 
     subscript(id: Item.ID) -> Item? { places[id].flatMap { items[$0] } }
 
-    /// Those with these ids, in order.
+    /// Returns the items with these ids, in the order of the listing.
     func all(of ids: some Sequence<Item.ID>) -> [Item] {
         ids.compactMap { places[$0] }.sorted().compactMap { items[$0] }
     }
 
-    /// In order.
+    /// Returns the items that have the trait, in the order of the listing.
     func all(with trait: Item.Trait) -> [Item] {
         var found: [Item] = []
         _ = first(with: trait) { item in

@@ -5,7 +5,7 @@ extension Relation {
         case alert(Alert, states: TableSchema)
         case recordedFunction(RecordedFunction, answers: TableSchema)
         case materializedView
-        /// Its rows are the violations.
+        /// A materialized view whose rows are the violations of an expectation.
         case expectation(Expectation)
         case sink
         case view
@@ -16,7 +16,7 @@ extension Relation {
         /// Its one column is numbered as an identity column is. An owned one goes with the table that uses it.
         case sequence(isOwned: Bool)
 
-        /// As statements and messages call it.
+        /// The word for this kind in statements and messages.
         package var word: String {
             switch self {
             case .table: "table"

@@ -26,7 +26,11 @@ package struct Deployment: Hashable, Sendable, Codable {
     }
 }
 
-/// One version of something that has a name in the catalog. ``StoredRelation`` is its form in the log.
+/// One version of something that has a name in the catalog, such as a table, a view or a sink.
+///
+/// The SQL compiler makes a relation from a CREATE statement, and a ``Deployment`` carries it to all nodes together
+/// with its operators. The relation has what later statements need in order to read it: its columns, its key, its event
+/// times, and the operator that gives its rows. ``StoredRelation`` is its form in the control log.
 package struct Relation: Hashable, Sendable {
     /// nil if the id is the name.
     var ownID: RelationID?
@@ -75,14 +79,14 @@ package struct Relation: Hashable, Sendable {
     package var owner: String?
     /// For a sink that goes on where another one has stopped. nil if it is the first.
     package var history: SinkHistory?
-    /// For a sink or a source. nil if it has none.
+    /// The commands that a sink or a source was given, or nil if there are none.
     package var orders: SinkOrders?
     package var comment: String?
-    /// By the column's name. nil if there are none.
+    /// The comments on the columns, by column name, or nil if there are none.
     package var columnComments: [String: String]?
     /// nil if there are none. See ``allConstraints``.
     package var constraints: [Constraint]?
-    /// In order of creation. nil if it has none.
+    /// The relation's indexes in order of creation, or nil if it has none.
     package var indexes: [RelationIndex]?
     /// nil unless it is the version of a release that does not serve.
     package var inactive: InactiveVersion?
@@ -140,7 +144,7 @@ package struct Relation: Hashable, Sendable {
         set { namespace = newValue == Namespace.standard ? nil : newValue }
     }
 
-    /// Its name within its schema.
+    /// The relation's name without its schema.
     package var localName: String {
         namespace.map { String(decoding: name.utf8.dropFirst($0.utf8.count + 1), as: UTF8.self) } ?? name
     }

@@ -1,6 +1,6 @@
 /// An index of a table or a materialized view. It never changes an answer.
 package struct RelationIndex: Hashable, Sendable, Codable {
-    /// Without a schema: it is in that of its relation.
+    /// The index's name without a schema. An index is always in the schema of its relation.
     package var name: String
     /// Its order, over the relation's columns. Empty if it has expressions or another method than `btree` or `hash`.
     package var keys: [SortKey]

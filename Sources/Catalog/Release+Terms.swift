@@ -18,7 +18,7 @@ extension Release {
         package var findings: [Finding]?
         /// Whether it only follows the other side of a source. nil means no.
         package var followsSource: Bool?
-        /// For the history. nil if the client has said nothing.
+        /// Where the release came from, for the history. It is nil if the client did not say.
         package var origin: Origin?
 
         package init() {}

@@ -21,7 +21,7 @@ package struct Release: Hashable, Sendable, Codable {
             case renamed
             /// Its statement is the same, but something that it reads is not.
             case follows
-            /// Its statement is the same, and its rows are computed again.
+            /// The relation's statement is unchanged, but its rows are computed again.
             case rebuilt
         }
 
@@ -42,7 +42,7 @@ package struct Release: Hashable, Sendable, Codable {
     package struct Version: Hashable, Sendable, Codable {
         /// nil for a sink. It is never inactive: each switch and each rollback creates it from its statement.
         package var id: RelationID?
-        /// As in its CREATE statement, such as `MATERIALIZED VIEW`.
+        /// The kind of relation as its CREATE statement names it, such as `MATERIALIZED VIEW`.
         package var kind: String
         /// Where it is while it serves.
         package var schema: String
@@ -70,12 +70,12 @@ package struct Release: Hashable, Sendable, Codable {
     package struct Rule: Hashable, Sendable, Codable {
         /// nil for all relations that get a new version.
         package var relation: String?
-        /// Only rows for which it holds count.
+        /// If this is set, the rule counts only the rows that meet this condition.
         package var condition: String?
         /// How many rows may differ, or how many of a hundred.
         package var limit: Double
         package var isPercent: Bool
-        /// As it was written.
+        /// The rule as it was written.
         package var text: String
         /// Whether it limits the violations of an expectation instead. nil for no.
         package var isExpectation: Bool?

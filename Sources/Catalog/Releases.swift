@@ -15,10 +15,10 @@ package struct Releases: Hashable, Sendable {
 
     package func job(_ number: Int) -> JobRecord? { jobs.last { $0.head.number == number } }
 
-    /// Those that wait for their switch.
+    /// The releases that wait for their switch.
     package var open: [Release] { all.filter(\.isOpen) }
 
-    /// Those that have a version which does not serve.
+    /// The releases that keep a version which does not serve.
     package var kept: [Release] { all.filter(\.isKept) }
 
     /// The changes of sources' other sides that wait for a user.

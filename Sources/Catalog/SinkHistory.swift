@@ -25,7 +25,7 @@ package struct SinkInput: Hashable, Sendable, Codable {
 
     package struct Table: Hashable, Sendable, Codable {
         package var deployment: Deployment
-        /// By partition, the offset of its first record.
+        /// For each partition, the offset of the table's first record.
         package var start: [Int: Int64]
 
         package init(_ deployment: Deployment, start: [Int: Int64]) {

@@ -25,7 +25,7 @@ package struct SortedMap<Key: Comparable & Sendable, Value: Sendable>: Sendable 
 
     package var keys: [Key] { pages.flatMap(\.keys) }
 
-    /// In order. The first call after a change copies all of them.
+    /// All values in the order of their keys. The first call after a change copies all of them.
     package var values: [Value] {
         guard let list else { return [] }
         return list.values.withLock { known in

@@ -1,7 +1,7 @@
 /// The relations and functions that describe the node itself, such as those of `pg_catalog`. Their values are samples of
 /// the moment. So a plan only names them, and the session fills them in each time that the plan runs.
 package struct SystemObjects: Sendable {
-    /// By schema and name, with a point between.
+    /// The system relations, by `schema.name`.
     package let relations: [String: SystemRelation]
     package let functions: [String: SystemSignature]
 

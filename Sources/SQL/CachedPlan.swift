@@ -1,7 +1,10 @@
 package import Dataflow
 internal import Synchronization
 
-/// The plan of a prepared statement, between its runs.
+/// Keeps the plan of a prepared statement between its runs, so that the statement is not bound again for each run.
+///
+/// The entry records the session's generation and the parameter values that the planner used as constants. The plan is
+/// valid only as long as these stay the same.
 package final class CachedPlan: Sendable {
     package struct Entry: Sendable {
         /// nil if the statement must be bound with its values for each run.

@@ -71,7 +71,7 @@ extension Relation {
 }
 
 extension ColumnSchema {
-    /// Its default as SQL.
+    /// Returns the column's default as SQL.
     package func defaultText(in catalog: Catalog) -> String? {
         guard var value: Expression = defaultValue ?? drawnDefault else { return nil }
         // The casts of the assignment were not written.

@@ -4,7 +4,7 @@ package import Dataflow
 package struct PostgresType: Hashable, Sendable {
     package let oid: UInt32
     package let arrayOID: UInt32
-    /// As in `pg_type`, such as `int4`.
+    /// The name in `pg_type`, such as `int4`.
     package let name: String
     /// The bytes of a value, or -1 if they vary.
     package let length: Int16

@@ -12,9 +12,9 @@ package struct ParsedStatement: Sendable {
     package var isPlain = false
     /// The zone in which its times are read and its functions work.
     package var style: TextStyle = TextStyle.standard
-    /// For one binding of a prepared statement.
+    /// The parameters, while a prepared statement is being bound.
     package var parameters: Parameters?
-    /// For one run of a prepared statement.
+    /// The cached plan and the values of the parameters, while a prepared statement is being run.
     package var kept: (plan: CachedPlan, values: [Datum])?
     /// Set for the statements of cursors and for COPY.
     package var transfer: Transfer?
@@ -64,7 +64,11 @@ package indirect enum BoundStatement: Sendable {
     case show(ShowResult)
 }
 
-/// Turns text into parsed statements, and these into their meaning for a catalog. It is pure and thread-safe.
+/// The entry point of the SQL compiler. It parses text into ``ParsedStatement``s, and binds each of these against a
+/// catalog to a ``BoundStatement``, which says what the statement means.
+///
+/// Inside, a query passes four stages: parsing, binding (``QueryBinder``), optimising (``Optimiser``) and lowering to
+/// operators (``Lowering``). The compiler executes nothing. It is pure and thread-safe.
 package enum SQLCompiler {
     /// Compiles this many bytes of text on one of the compiler's threads, so that a large statement does not hold up
     /// the caller's thread. If the task is cancelled, it ends soon.

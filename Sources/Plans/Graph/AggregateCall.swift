@@ -44,7 +44,7 @@ package struct AggregateCall: Hashable, Sendable, Codable {
         /// state.
         case plugin, accumulator
 
-        /// Those that SQL calls by their raw values.
+        /// The functions whose raw values are their names in SQL.
         package static let builtIn: [Function] = allCases.filter {
             ![.plugin, .accumulator, .sketchCells].contains($0)
         }

@@ -13,7 +13,7 @@ package struct Amendment: Hashable, Sendable, Codable {
         case rekey
     }
 
-    /// From 1, within its table.
+    /// The amendment's number within its table, counted from 1.
     package var number: Int
     package var kind: Kind
     /// These records give no row, and are no open dead letters. After a `truncate`, they are not read at all.

@@ -98,7 +98,7 @@ extension OperatorKind {
         /// nil if all columns decide; empty if no call depends on the order of peers.
         package var tieBy: [SortKey]?
         package var calls: [OverCall]
-        /// Of a column of the partition's key. Whole partitions go.
+        /// The expiry of a column of the partition key. When it passes, the whole partition is deleted.
         package var expiry: Expiry?
         /// Of the first sort key, if the calls have a ``reach``. Rows go that no change can need.
         package var rowExpiry: Expiry?

@@ -74,13 +74,13 @@ package struct ColumnChanges: Sendable {
 /// The state that a new version may take from a snapshot of the one before it, if the log no longer has the records.
 package struct Inheritance: Hashable, Sendable, Codable {
     package var from: RelationID
-    /// That relation's ``Relation/sequence``.
+    /// The ``Relation/sequence`` of the relation `from`.
     package var sequence: Int64
     /// For the number of each operator that it needs, the number of the one that did the same.
     package var operators: [Int: Int] = [:]
     /// For a table with a key. nil if its rows cannot be taken.
     package var rows: Rows?
-    /// For a table: whether it has the same event time.
+    /// Whether a table has the same event time as its previous version.
     package var keepsTimes: Bool = false
     /// For a table with another event time: whether it still judges the former one's records by that one's rules. nil for no.
     package var keepsTimeRules: Bool?
@@ -98,7 +98,7 @@ package struct Inheritance: Hashable, Sendable, Codable {
     var twinTerms: [EquivalenceTerms]?
 
     package struct Rows: Hashable, Sendable, Codable {
-        /// Of the former upsert operator.
+        /// The column types of the previous version's upsert operator.
         package var types: [DataType]
         package var key: [Int]
         /// Each of the ``TableSchema/sourceColumns``, over the former ones.

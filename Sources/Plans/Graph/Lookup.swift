@@ -17,7 +17,7 @@ extension OperatorKind {
         }
     }
 
-    /// Of a join, or of a lookup.
+    /// The join of a join operator or of a lookup operator.
     package var anyJoin: Join? {
         switch self {
         case .join(let join): join

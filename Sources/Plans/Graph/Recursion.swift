@@ -8,7 +8,7 @@ extension OperatorKind {
         package var step: [GraphNode]
         /// UNION without ALL.
         package var isDistinct: Bool
-        /// One change may run through so many levels.
+        /// The most levels that one change may run through.
         package var levelsMax: Int
 
         package init(step: [GraphNode], isDistinct: Bool, levelsMax: Int) {

@@ -16,7 +16,7 @@ package struct RowPattern: Hashable, Sendable, Codable {
         package var isFirst: Bool = false
         /// So many rows of the variable are passed over.
         package var offset: Int = 0
-        /// From there, it goes back by so many rows of the partition.
+        /// How many rows of the partition to go back from the row that the other fields select.
         package var back: Int = 0
 
         package init(variable: Int?) { self.variable = variable }
@@ -28,14 +28,14 @@ package struct RowPattern: Hashable, Sendable, Codable {
         case aggregate(AggregateCall, variable: Int?)
         /// The last row's variable, as a bigint.
         case variable
-        /// Of the match in its partition, from 1.
+        /// The number of the match within its partition, counted from 1.
         case number
     }
 
     package struct Condition: Hashable, Sendable, Codable {
         /// The row in question counts as matched.
         package var reads: [Read]
-        /// Its columns are the reads.
+        /// The condition itself. Its columns are the values of ``reads``.
         package var test: Expression
 
         package init(reads: [Read], test: Expression) {
@@ -51,7 +51,7 @@ package struct RowPattern: Hashable, Sendable, Codable {
     }
 
     package var steps: [Step] = []
-    /// For each variable.
+    /// The condition of each pattern variable.
     package var conditions: [Condition] = []
     package var results: [Read] = []
     package var skip: Skip = .pastLastRow

@@ -1,7 +1,7 @@
 /// What a sample says of a relation's rows.
 package struct RowStatistics: Sendable {
     package struct Values: Sendable {
-        /// Without NULL.
+        /// The estimated number of distinct values, not counting NULL.
         package var distinct: Double
         package var nullShare: Double
         /// The share of all rows that each frequent value has.
@@ -23,7 +23,7 @@ package struct RowStatistics: Sendable {
     }
 
     package let rows: Double
-    /// Without weights.
+    /// The sampled rows, without weights.
     package let sample: Delta
     package let columns: [Values]
 

@@ -3,7 +3,7 @@
 package struct SchemaChange: Hashable, Sendable, Codable {
     package enum Kind: String, Sendable, Codable {
         case added, widened, retyped, dropped
-        /// Its name has come to stand for another column.
+        /// The column's name now stands for another column.
         case replaced
         /// The table is gone, or no longer fits the source at all. No release mends that.
         case unreadable

@@ -21,7 +21,7 @@ package struct ColumnSchema: Hashable, Sendable, Codable {
     /// Set for a column of a ``Lineage/SchemaVersion`` that was added later. A field that does not fit it counts as missing.
     package var isTolerant: Bool?
 
-    /// As in `pg_attribute`.
+    /// The table column that a value comes from, identified as in `pg_attribute`.
     package struct Origin: Hashable, Sendable {
         package let relation: UInt32
         package let number: Int16

@@ -15,7 +15,7 @@ package enum UpsertWeight {
     /// The weight of a row that was computed from the record at this offset. It replaces no row of a later record.
     package static func derived(from offset: Int64) -> Int64 { 1 << 61 | offset & (1 << 61 - 1) }
 
-    /// That offset. nil for other weights.
+    /// Returns the offset that was given to ``derived(from:)``, or nil for a weight of another kind.
     @inlinable
     package static func basis(of weight: Int64) -> Int64? { weight >> 61 == 1 ? weight - 1 << 61 : nil }
 

@@ -1,9 +1,9 @@
 /// Describes a kind of connector for statements and for the reference. Its code is a `ConnectorKind`.
 package struct ConnectorDescription: Sendable {
     package var name: String
-    /// Its use for tables. nil if it cannot feed any.
+    /// How tables use the connector, or nil if it cannot feed a table.
     package var source: Source?
-    /// Its use for sinks. nil if it cannot accept changes.
+    /// How sinks use the connector, or nil if it cannot accept changes.
     package var sink: Sink?
     /// The options that `CREATE CONNECTION` keeps: the address, TLS, and how to log in. The registry adds them to those
     /// of the source and the sink.
@@ -145,7 +145,7 @@ package struct ConnectorDescription: Sendable {
 
     /// Where a table's records are kept.
     package enum Storage: String, Sendable {
-        /// In the event log.
+        /// The records are stored in the event log.
         case stored
         /// Outside the log. They are computed or read again for each replay.
         case virtual

@@ -106,7 +106,7 @@ package struct ConnectorOption: Sendable {
         ).kept(as: nil),
     ]
 
-    /// For sources whose splits can be read side by side.
+    /// The option `tasks`, for sources whose splits can be read in parallel.
     package static func tasks(standard: Int = 1) -> ConnectorOption {
         ConnectorOption(
             "tasks", .integer(1...64), "How many [tasks](#tasks) read it. They are spread over all nodes.",
@@ -126,13 +126,13 @@ package struct ConnectorOption: Sendable {
         ).inPlace
     }
 
-    /// For sinks whose target takes a batch from several writers.
+    /// The option `tasks`, for sinks whose target takes a batch from several writers.
     package static let sinkTasks: ConnectorOption = ConnectorOption(
         "tasks", .integer(1...64),
         "How many [nodes write](#sinks-on-several-nodes) at most, each the rows that it has.",
         standard: "1")
 
-    /// For sinks whose target can refuse single rows.
+    /// The option that says what happens to a refused row, for sinks whose target can refuse single rows.
     package static let onError: ConnectorOption = ConnectorOption(
         "on_error", .oneOf(["retry", "skip"]),
         "What to do with a [row that the target refuses](#refused-rows). `skip` makes it a dead letter of the sink.",

@@ -6,7 +6,7 @@ package struct DeclinedColumns: Equatable, Sendable {
         isOfTable: true
     ).inPlace
 
-    /// As the user has written them.
+    /// The names of the columns, as the user wrote them.
     package private(set) var names: [String]
 
     package init(_ table: TableSchema) {

@@ -2,7 +2,7 @@
 package struct FormatDescription: Sendable {
     /// The value of the option `format`.
     package var name: String
-    /// Its name in messages.
+    /// The format's name in messages.
     package var title: String
     /// One line for the reference.
     package var help: String
@@ -22,9 +22,9 @@ package struct FormatDescription: Sendable {
     package var check: (@Sendable (_ table: TableSchema, _ given: [String]) throws(OptionProblem) -> Void)?
 
     package struct Output: Sendable {
-        /// For the header `Content-Type`.
+        /// The value of the header `Content-Type`.
         package var mediaType: String
-        /// Of the names of files, with its dot.
+        /// The extension of file names, with its dot.
         package var ending: String
         /// The options that only sinks of this format have.
         package var options: [ConnectorOption]

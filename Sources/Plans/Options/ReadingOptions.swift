@@ -9,7 +9,8 @@ package enum TimeUnit: String, Hashable, Sendable, Codable, CaseIterable {
     case seconds, milliseconds, microseconds, nanoseconds
 }
 
-/// What the options of a table say about the text of its records. What is nil is found from the text.
+/// The options of a table that say how the text of its records is read. A property that is nil is detected from the
+/// text.
 package struct ReadingOptions: Hashable, Sendable, Codable {
     /// A name that iconv knows.
     package var encoding: String?
@@ -36,7 +37,7 @@ package struct ReadingOptions: Hashable, Sendable, Codable {
         header = options["header"].map { ["true", "on", "yes", "1"].contains($0) }
     }
 
-    /// One character, or `tab`; nil if it cannot separate fields.
+    /// Parses a delimiter, which is one character or `tab`. Returns nil if the text cannot separate fields.
     package static func delimiter(_ text: String) -> UInt8? {
         if text == "tab" || text == "\\t" { return 0x09 }
         guard text.utf8.count == 1, let byte = text.utf8.first, byte < 0x80, byte >= 0x20 || byte == 0x09 else {
@@ -46,7 +47,7 @@ package struct ReadingOptions: Hashable, Sendable, Codable {
         return isOrdinary || [0x22, 0x2D, 0x2E, 0x20, 0x2B].contains(byte) ? nil : byte
     }
 
-    /// One character, or `none`; nil if it cannot quote fields.
+    /// Parses a quote, which is one character or `none`. Returns nil if the text cannot quote fields.
     package static func quote(_ text: String) -> UInt8? {
         if text == "none" { return 0 }
         return text == "\"" || text == "'" || text == "`" ? text.utf8.first : nil

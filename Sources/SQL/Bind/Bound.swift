@@ -1,7 +1,8 @@
 internal import Dataflow
 internal import Synchronization
 
-/// A bound expression: typed, or a literal whose type is still open.
+/// An expression after binding, which means that its names are resolved. It has a type, unless it is a quoted string or
+/// a NULL: as in PostgreSQL, such a literal stays untyped until ``Coercion`` gives it the type that its context needs.
 struct Bound {
     var expression: Expression
     /// A quoted string or NULL without a type. It takes the type that is needed in its place.

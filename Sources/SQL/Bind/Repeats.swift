@@ -1,8 +1,9 @@
 internal import Dataflow
 internal import Synchronization
 
-/// The budget of a statement for text that is bound more than once, as in comparisons of rows. Such constructs inside each
-/// other multiply the work. It also limits how much the statement's literals grow together.
+/// Limits how much text of one statement is bound more than once, as happens in comparisons of rows. Nesting such
+/// constructs multiplies the work, so a short statement could otherwise take very long. It also limits how much the
+/// statement's literals grow in total.
 final class Repeats: Sendable {
     @TaskLocal static var current: Repeats?
     /// How many expressions may still be bound inside such constructs.

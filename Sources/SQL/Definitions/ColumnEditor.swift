@@ -6,7 +6,7 @@ internal import Dataflow
 /// follow the columns, and `USING` needs one name on both sides. The editor does not try to foresee such clashes. It makes the
 /// smallest edit, binds the result against the new columns, and takes the next method unless every name resolves as before.
 struct ColumnEditor {
-    /// From the smallest edit to the largest.
+    /// The ways to edit a query, from the smallest edit to the largest.
     enum Method: CaseIterable {
         /// Replaces the references, gives the items of select lists their former names as aliases, and writes out `*`.
         case replacing

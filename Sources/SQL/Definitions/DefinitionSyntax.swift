@@ -71,7 +71,7 @@ package struct DefinitionSyntax {
         }
     }
 
-    /// Those of its `WITH (…)`, in the order of the text.
+    /// The options in the statement's `WITH (…)`, in the order of the text.
     var options: [OptionSyntax] {
         switch body {
         case .table(let table): table.options

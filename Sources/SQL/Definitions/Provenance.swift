@@ -200,7 +200,7 @@ struct Provenance {
         return [Path(columns: columns, reads: [read])]
     }
 
-    /// For a step with one input.
+    /// Returns the path that results when `given` passes through a step with one input.
     private mutating func path(_ given: Path, through plan: Plan) -> Path {
         var path: Path = given
         let columns: [Int] = given.columns

@@ -14,7 +14,7 @@ struct TableExpressions {
     }
 
     private let expressions: [(owner: Owner, syntax: ExpressionSyntax)]
-    /// Only their names and types are set.
+    /// The table's columns. Only their names and types are set.
     let columns: [ColumnSchema]
     private let scope: Scope
 

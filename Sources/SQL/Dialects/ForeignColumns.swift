@@ -1,6 +1,7 @@
 internal import Dataflow
 
-/// The columns of another product's table, as they are written here.
+/// Translates the columns of a table definition from another product's dialect into Dataprism's, for the advice in an
+/// error message.
 struct ForeignColumns {
     private(set) var lines: [String] = []
     /// For the watermark, and for columns that are a record's key or time.

@@ -1,6 +1,7 @@
 internal import Dataflow
 
-/// The options of another product's connector, as ours are called. No password is repeated.
+/// Translates the options of another product's connector into Dataprism's options, for the advice in an error message.
+/// The advice never repeats a password.
 struct ForeignOptions {
     /// nil if it names none, or one that we lack.
     private(set) var connector: String?
@@ -64,7 +65,7 @@ struct ForeignOptions {
 
     var isDatabase: Bool { connector == "postgres" || connector == "mysql" }
 
-    /// For a source that names no columns.
+    /// The columns to declare for a source that names none.
     var rawColumns: [String] { values["format"] == "raw" ? ["data bytea"] : [] }
 
     /// Empty if there are no options.
@@ -160,7 +161,7 @@ struct ForeignOptions {
         values["start"] = start
     }
 
-    /// From `ssl://host:8883`.
+    /// Reads the options of an MQTT connector, whose address looks like `ssl://host:8883`.
     private mutating func readMQTT() {
         values[isSink ? "topic" : "topics"] = take("topic")
         guard case let parts = (take("url") ?? "").split(separator: "/"), parts.count > 1 else { return }

@@ -2,7 +2,7 @@ internal import Dataflow
 
 /// The functions, types and marks of other products' expressions.
 extension ForeignText {
-    /// Only for what may have caused the failure.
+    /// Returns advice on spellings of other products, but only on those that may have caused the failure.
     func spellingAdvice(on failure: Failure, hasBackticks: Bool) -> [String] {
         let isSyntax: Bool = failure.code == .syntaxError
         var all: [String] = Self.functions.compactMap { theirs, ours in

@@ -23,7 +23,7 @@ package struct OperatorEquivalence {
     private let lacksRecords: Bool
     /// For the former version of each table that has another one, that other version.
     private(set) var tables: [RelationID: RelationID] = [:]
-    /// By new operator and by former operator.
+    /// The similarity of each pair of operators, by the new operator and then by the previous one.
     private var similarities: [OperatorID: [OperatorID: Similarity]] = [:]
     /// The equivalent of each new operator that has one and keeps state.
     private(set) var equivalents: [OperatorID: GraphNode] = [:]

@@ -1,6 +1,6 @@
 internal import Dataflow
 
-/// What is needed to put a function's query in the place of a call.
+/// The body of a function that is written in SQL, with what the binder needs in order to inline it in place of a call.
 struct FunctionBody {
     let syntax: FunctionSyntax
     let head: FunctionHead

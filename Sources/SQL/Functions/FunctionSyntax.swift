@@ -87,11 +87,11 @@ extension StatementParser {
     }
 }
 
-/// All that follows `CREATE FUNCTION`.
+/// The syntax of a `CREATE FUNCTION` statement, from the function's name to the end.
 struct FunctionSyntax: Sendable {
     let name: FunctionName
     private(set) var returned: TypeSyntax?
-    /// Those of `RETURNS TABLE`, or the OUT parameters.
+    /// The columns of `RETURNS TABLE`, or the OUT parameters.
     private(set) var outputs: [FunctionName.Parameter] = []
     private(set) var returnsSet: Bool = false
     private(set) var isStrict: Bool = false

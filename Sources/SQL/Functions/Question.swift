@@ -1,6 +1,7 @@
 package import Dataflow
 
-/// The arguments of one call.
+/// The arguments of one call of a recorded function. Two questions are equal if their arguments are equal in SQL, even
+/// if they are written differently, as 1.0 and 1.00 are.
 package struct Question: Hashable, Sendable {
     package let arguments: [Datum]
     /// Equal values may be written in several ways, such as 1.0 and 1.00.
@@ -15,7 +16,7 @@ package struct Question: Hashable, Sendable {
         }
     }
 
-    /// One of so many numbers, the same on all nodes.
+    /// Maps the question to a number below `count`. The number is the same on all nodes.
     package func slot(among count: Int) -> Int { Int(key.reduce(0) { $0 &* 31 &+ $1 } % UInt64(count)) }
 
     package static func == (first: Question, second: Question) -> Bool { first.key == second.key }

@@ -85,7 +85,7 @@ extension StatementBinder {
     }
 }
 
-/// Of a recorded function.
+/// Properties of the table that stores the answers of a recorded function.
 extension Relation {
     package var parameters: [ColumnSchema] { columns.dropLast(RecordedFunction.ownColumns.count) }
 

@@ -1,6 +1,6 @@
 internal import Dataflow
 
-/// Expressions as SQL, for EXPLAIN.
+/// Prints expressions as SQL, for EXPLAIN.
 enum ExpressionText {
     static func describe(_ expression: Expression, _ names: [String]) -> String {
         text(expression, names, isNested: false)

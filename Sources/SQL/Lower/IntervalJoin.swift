@@ -1,6 +1,7 @@
 internal import Dataflow
 
-/// Finds out when the rows of a join can go, if its condition keeps the times of both sides close to each other.
+/// Finds out when a join can delete the rows in its state. That is possible if the join's condition limits the distance
+/// between the times of its two sides.
 enum IntervalJoin {
     /// If partners must have `theirs <= own + distance`, a row can go once no row of the other side up to that can change.
     static func expiries(_ condition: Expression?, _ left: Lowered, _ right: Lowered) -> (left: Expiry?, right: Expiry?)

@@ -5,7 +5,7 @@ extension Lowering {
     /// What reaches a node of the rows of a table with an event time.
     private enum Stream {
         case timed
-        /// With the step that has lost the event time.
+        /// The rows no longer carry an event time. The text names the step that lost it.
         case lost(String)
     }
 

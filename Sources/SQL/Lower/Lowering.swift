@@ -1,7 +1,11 @@
 internal import Dataflow
 
-/// Turns an optimised plan into operators. It adds exchanges, proves when state can be deleted, and shares equal
-/// sub-plans.
+/// Turns an optimised ``Plan`` into the operators of a dataflow graph. This is the last stage of the compiler.
+///
+/// One instance lowers the plan of one relation or query, and collects the new operators in ``nodes``. It adds the
+/// exchanges that move rows between workers, proves when state can be deleted, and shares equal sub-plans. Each step
+/// returns a ``Lowered``, which is an operator together with what is proved about its rows. The instance also collects
+/// the line that EXPLAIN shows for each operator.
 final class Lowering {
     let mode: QueryBinder.Mode
     /// The relation that the operators belong to.
@@ -12,7 +16,7 @@ final class Lowering {
     private(set) var root: OperatorID?
     /// The line of EXPLAIN for each operator, including shared ones from other deployments.
     private(set) var titles: [OperatorID: String] = [:]
-    /// For a query.
+    /// The estimated row counts of an ad-hoc query.
     var estimate: PlanEstimate?
     /// The part of a query's plan that each operator ends.
     private(set) var plans: [OperatorID: Plan] = [:]

@@ -64,7 +64,7 @@ struct Estimate {
         columns = plan.types.indices.map { [columns] in $0 < columns.count ? columns[$0] : nil }
     }
 
-    /// Those of a column, also behind a cast.
+    /// Returns the statistics of a column's values, also if the column is wrapped in a cast.
     func values(of value: Expression) -> RowStatistics.Values? {
         if let column: Int = value.columnIndex { return columns[column] }
         guard case .call(let key, let operands, _) = value, key.hasPrefix("cast_") else { return nil }

@@ -9,9 +9,9 @@ enum JoinKeys {
     /// One relation of the product.
     private struct Part {
         var plan: Plan
-        /// Its columns, by their numbers among those of all relations.
+        /// The relation's columns, numbered among the columns of all relations.
         var columns: Range<Int>
-        /// Its place in the text. −1 if unknown.
+        /// The relation's position in the statement's text, or −1 if that is unknown.
         var location = -1
     }
 

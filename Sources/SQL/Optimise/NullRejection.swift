@@ -8,7 +8,7 @@ enum NullRejection {
         value(condition, columns) != .unknown
     }
 
-    /// That a value is NULL where some columns are.
+    /// Whether `value` is certain to be NULL in rows in which the given columns are NULL.
     static func isNull(_ value: Expression, whereNull columns: Set<Int>) -> Bool {
         self.value(value, columns) == .null
     }

@@ -63,7 +63,7 @@ struct ColumnDefinition {
     /// What the tree says about the column.
     private struct Parts {
         let column: ColumnSyntax
-        /// In the order of the text.
+        /// The clauses, in the order of the text.
         var clauses: [(kind: Clause.Kind, location: Int, expression: ExpressionSyntax?)] = []
 
         var types: [TypeSyntax] { [column.type] + clauses.flatMap { $0.expression?.types ?? [] } }

@@ -27,14 +27,14 @@ package enum DefinitionKind: String, Sendable {
             }
     }
 
-    /// As messages call it.
+    /// The word for this kind in messages.
     package var word: String { rawValue.lowercased() }
 }
 
 /// The first words of a CREATE statement. They can be read even if the rest has a syntax error.
 package struct CreateHeader {
     package let kind: DefinitionKind
-    /// For a function in SQL, it has the types of the parameters.
+    /// The name of what is created. For a function in SQL, the name includes the types of the parameters.
     package let name: NameSyntax
     /// The statement without `OR REPLACE`, as it is stored.
     let plain: String

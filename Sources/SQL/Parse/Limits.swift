@@ -1,6 +1,7 @@
 internal import Dataflow
 
-/// The limits that keep a statement from crashing the process. All are far above what people write.
+/// The limits on the size and depth of a statement that keep it from crashing the process. All are far above what
+/// people write by hand.
 enum Limits {
     /// The most bytes of one statement. Its tree takes up to 100 times as much.
     static let statementBytesMax = 1 << 20

@@ -7,7 +7,7 @@ struct AsOfSyntax: Sendable {
     var right: FromSyntax
     var kind: FromSyntax.JoinKind
     var condition: FromSyntax.JoinCondition
-    /// Of `FOR SYSTEM_TIME AS OF`. nil for an `ASOF JOIN`.
+    /// The time of `FOR SYSTEM_TIME AS OF`, or nil for an `ASOF JOIN`.
     var time: ExpressionSyntax?
 }
 

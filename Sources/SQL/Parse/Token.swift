@@ -12,7 +12,7 @@ struct Token {
     }
 
     var kind: Kind
-    /// Its bytes in the text.
+    /// The token's bytes in the text.
     var range: Range<Int>
 
     /// Words that are names only in quotes.

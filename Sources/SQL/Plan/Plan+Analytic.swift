@@ -14,7 +14,7 @@ enum Analytic: Hashable {
     case recursion(Recursion)
 
     struct Recursion: Hashable {
-        /// Of the leaf in the step.
+        /// The id of the leaf through which the recursive step reads its own rows.
         var id: RelationID
         var isDistinct: Bool
     }

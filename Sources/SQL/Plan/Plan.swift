@@ -1,6 +1,9 @@
 internal import Dataflow
 
-/// A typed relational plan before it is lowered. Column numbers refer to the input.
+/// A typed relational plan: the form that a query has between binding and lowering.
+///
+/// ``QueryBinder`` builds the plan, the rules of ``Optimiser`` rewrite it into equivalent plans, and ``Lowering`` turns
+/// it into dataflow operators. An operation refers to columns by their position in its input, not by name.
 indirect enum Plan: Hashable {
     /// The rows of a relation.
     case leaf(Leaf)

@@ -5,7 +5,7 @@ internal import Dataflow
 struct TimeBound {
     let earlier: Int
     let later: Int
-    /// In microseconds.
+    /// The distance in microseconds.
     let distance: Int64
     /// Whether it is `<`.
     let isStrict: Bool

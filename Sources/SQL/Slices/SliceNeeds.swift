@@ -1,8 +1,10 @@
 internal import Dataflow
 
-/// Goes from views back to the tables, and finds the rows that each operator must take for a slice of the views.
+/// Finds the rows that each operator must read in order to rebuild a slice of some views, which is the part of their
+/// rows that meets certain conditions (terms). It works from the views back to the tables.
 ///
-/// An operator with state can take a term only if no row outside of it affects a row inside. Otherwise it takes more.
+/// An operator with state can be restricted to a term only if no row outside the term affects a row inside it.
+/// Otherwise the operator must read more rows.
 struct SliceNeeds {
     /// A term, and the number of the view's term that it comes from.
     struct Term: Equatable {

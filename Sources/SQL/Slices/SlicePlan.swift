@@ -1,7 +1,8 @@
 package import Dataflow
 import Glibc
 
-/// Which part of some views is built again.
+/// Decides what a partial replay or an amendment must build again: the views of which only a slice of the rows is
+/// rebuilt, the views and sinks that are rebuilt whole, and the reasons why more is built than was asked for.
 package struct SlicePlan: Sendable {
     /// nil if everything must be built.
     package private(set) var partialBackfill: PartialBackfill?

@@ -29,7 +29,7 @@ extension PlanMerge {
 
     /// One call of the merged aggregate, which consecutive versions feed.
     private struct Series {
-        /// By version. nil for those that do not have the call.
+        /// The call in each version, or nil for a version that does not have the call.
         var calls: [Call?]
         /// An ended series whose result is the start of this one's, because the two have states of different types.
         var predecessor: Int?

@@ -7,7 +7,7 @@ internal import Dataflow
 extension PlanMerge {
     /// One input of a merged join.
     private struct Side {
-        /// Its columns are columns of its plan.
+        /// The rows of this side. Their columns are plain columns of their plan.
         var rows: Rows
         /// For a side that is looked up: each version's conditions that the join must check, over the side's columns.
         var conditions: [[Expression]]

@@ -3,7 +3,7 @@ internal import Dataflow
 /// A run of filters and projections as one step: conditions and values over the operation below the run.
 struct Stage: Equatable {
     private(set) var core: Plan
-    /// In the order in which they are checked.
+    /// The conditions, in the order in which they are checked.
     private(set) var conditions: [Expression] = []
     private(set) var values: [Expression]
 

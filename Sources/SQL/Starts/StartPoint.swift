@@ -2,9 +2,9 @@ package import Dataflow
 
 /// The point of the log from which the views of a release hold, if their user has chosen `from-now`.
 package struct StartPoint: Sendable {
-    /// For each topic that these views read.
+    /// The start offsets of each topic that these views read.
     package let offsets: [StartOffsets]
-    /// In microseconds since 1970.
+    /// The time of the start, in microseconds since 1970.
     package let time: Int64
 
     package init(offsets: [StartOffsets], time: Int64) {
@@ -18,7 +18,7 @@ package struct StartPoint: Sendable {
 
 /// What a release says about the starts of one view.
 package struct StartTerms: Sendable {
-    /// Those that the view has already.
+    /// The starts that the view already has.
     package var kept: [ViewStart]
     /// Whether the view only follows what it reads, or is computed again.
     package var keepsDefinition: Bool = false

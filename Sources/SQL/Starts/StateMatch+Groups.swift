@@ -7,7 +7,7 @@ extension StateMatch {
         /// The operator with the results.
         var node: GraphNode
         var partial: GraphNode?
-        /// Of the operator that reads the input.
+        /// The specification of the aggregate operator that reads the input.
         var spec: OperatorKind.Aggregate
         var input: Flow
 

@@ -8,7 +8,7 @@ extension StateMatch {
         var values: [Expression]
         /// Set if a join can get this side from the rows of a table with a key, on each worker by itself.
         var table: OperatorID?
-        /// For such a side, its filter.
+        /// The filter of a side for which ``table`` is set.
         var conditions: Set<Expression> = []
         var isEmpty: Bool
     }

@@ -1,6 +1,7 @@
 internal import Dataflow
 
-/// The definition of a table while ALTER TABLE changes it.
+/// A working copy of a table's definition, to which ALTER TABLE applies its changes one by one. It starts from the
+/// columns and options of the table's present CREATE statement, and remembers where each column came from.
 struct AlteredTable {
     @dynamicMemberLookup
     private struct Column {

@@ -1,6 +1,7 @@
 package import Dataflow
 
-/// An alert is a table with a key, which has a row for each thing that the alert is or was about. So every sink can tell them.
+/// The statement CREATE ALERT. An alert is stored as a table with a key, which has one row for each thing that the
+/// alert is or was about. Any sink can therefore deliver alerts.
 struct CreateAlert: CustomStatement {
     static let form: String = "CREATE ALERT name [WITH (for = '…', …)] AS query"
     private static let table: String = """

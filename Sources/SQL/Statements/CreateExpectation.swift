@@ -1,10 +1,10 @@
 internal import Dataflow
 
-/// An expectation is a materialized view of the rows that violate it.
+/// The statement CREATE EXPECTATION. An expectation is stored as a materialized view of the rows that violate it.
 struct CreateExpectation: CustomStatement {
     static let form: String =
         "CREATE EXPECTATION name {ON relation CHECK (condition) [ON VIOLATION {COUNT | EXCLUDE | HOLD}] | [ON relation, …] [ON VIOLATION {COUNT | HOLD}] [WITH (grace = '…')] AS query}"
-    /// Without the grace time.
+    /// The view of the violations, without the grace time.
     let view: CreateViewSyntax
     private(set) var action: Expectation.Action = .count
     private(set) var targets: [NameSyntax] = []
@@ -191,7 +191,7 @@ extension StatementSyntax {
 }
 
 extension OptionSyntax {
-    /// Its value in microseconds.
+    /// Returns the option's value as a length of time in microseconds.
     func length() throws(Failure) -> Int64 {
         if let length: Int64 = OptionType.microseconds(value) { return length }
         throw Failure(

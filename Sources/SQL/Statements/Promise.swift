@@ -4,7 +4,7 @@ package import Dataflow
 enum Promise {
     static let option: String = "freshness"
 
-    /// In microseconds.
+    /// Returns the option's value as a length of time in microseconds.
     static func length(_ option: OptionSyntax) throws(Failure) -> Int64 {
         guard let length: Int64 = OptionType.microseconds(option.value), length > 0 else {
             throw Failure(

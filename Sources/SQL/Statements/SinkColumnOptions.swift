@@ -3,7 +3,7 @@ internal import Dataflow
 /// The options of a sink that name columns of its input. They follow a rename, so that the target stays as it is.
 struct SinkColumnOptions {
     private static let lists: Set<String> = ["key_columns", "value_columns"]
-    /// In these, `{name}` stands for a column's value.
+    /// The options in whose values `{name}` stands for the value of a column.
     private static let templates: Set<String> = ["routing_key", "topic", "subject", "key"]
 
     private let options: [String: String]

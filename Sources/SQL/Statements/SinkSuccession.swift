@@ -10,7 +10,7 @@ extension Deployment {
         "key_format", "value_columns",
     ]
 
-    /// From the narrowest to the widest.
+    /// The integer types, from the narrowest to the widest.
     private static let integers: [DataType] = [.smallint, .integer, .bigint]
 
     /// Lets this sink go on where `old` stops, which the same change drops. It then writes only the difference of their

@@ -91,7 +91,7 @@ extension SQLText {
 }
 
 extension StatementBinder {
-    /// For options that stand in no statement of their own.
+    /// Creates a binder for checking options that are not part of a statement of their own.
     package init(for catalog: Catalog, _ connectors: [ConnectorDescription]) {
         self.init(catalog: catalog, connectors: connectors, text: "")
     }

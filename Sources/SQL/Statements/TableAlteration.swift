@@ -1,7 +1,7 @@
 internal import CPgQuery
 internal import Dataflow
 
-/// What follows ALTER TABLE in PostgreSQL's grammar.
+/// Handles the forms of ALTER TABLE that PostgreSQL's grammar has.
 package struct TableAlteration: Sendable {
     private enum Step: Sendable {
         case add(ConstraintSyntax)

@@ -11,7 +11,7 @@ extension EnumType {
 }
 
 extension ColumnSchema {
-    /// Its type as our own statements name it.
+    /// The column's type as Dataprism's own statements name it.
     package var declaredType: String {
         let name: String? = modifier?.upstreamType?.sql ?? modifier?.enumType?.qualified ?? modifier?.postgresType?.name
         guard let name else { return typeName }

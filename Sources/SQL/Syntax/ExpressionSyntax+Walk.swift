@@ -38,7 +38,7 @@ extension ExpressionSyntax {
     /// The types that its casts name.
     var types: [TypeSyntax] { nodes.compactMap { if case .cast(_, let type) = $0.kind { type } else { nil } } }
 
-    /// One of its sub-queries. nil if it has none.
+    /// One of the expression's sub-queries, or nil if it has none.
     var subquery: ExpressionSyntax? {
         nodes.first { node in
             switch node.kind {

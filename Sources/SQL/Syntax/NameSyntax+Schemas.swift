@@ -103,7 +103,7 @@ extension Constraint {
     /// Its name as SQL. Earlier releases have stored names that are too long for that.
     var typedName: String { SQLText.typed(DerivedName.fitting(name)) }
 
-    /// As it stands in CREATE TABLE, behind its name.
+    /// Returns the constraint as it stands in CREATE TABLE, after its name.
     package func definition(of table: Relation, in catalog: Catalog) -> String {
         func list(_ places: [Int], _ relation: Relation) -> String {
             "(" + places.map { SQLText.typed(relation.columns[$0].name) }.joined(separator: ", ") + ")"

@@ -19,7 +19,7 @@ struct PatternSyntax: Sendable {
     private(set) var variables: [String] = []
     private(set) var term: Term = .sequence([])
     private(set) var within: ExpressionSyntax?
-    /// By variable.
+    /// The conditions of DEFINE, by pattern variable.
     private(set) var definitions: [Int: ExpressionSyntax] = [:]
 
     static let stepsMax: Int = 2_000
@@ -173,7 +173,7 @@ extension PatternSyntax.Term {
                 .statementTooComplex, "the pattern has more than \(PatternSyntax.stepsMax) steps", at: location,
                 hint: "Count rows in DEFINE: count(a.*) <= 5000.")
         }
-        /// Its target is not known yet.
+        /// Appends a placeholder for a step whose target is not known yet, and returns its index.
         func reserve() -> Int {
             steps.append(.accept)
             return steps.count - 1

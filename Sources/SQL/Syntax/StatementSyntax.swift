@@ -34,7 +34,7 @@ package struct CreateTableSyntax: Sendable {
     package var ifNotExists = false
     var columns: [ColumnSyntax] = []
     var primaryKey: [(name: String, location: Int)] = []
-    /// With the primary key.
+    /// The table's constraints, including the primary key.
     var constraints: [ConstraintSyntax] = []
     var isUnlogged: Bool = false
     var hasNullKeys: Bool = false

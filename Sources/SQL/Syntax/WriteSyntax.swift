@@ -19,7 +19,8 @@ struct TargetSyntax: Sendable {
     var alias: AliasSyntax?
     var with: [CommonTableSyntax]
     var recursive: Int?
-    /// Its items are those of RETURNING. Its FROM lacks the table.
+    /// The statement's clauses in the form of a SELECT. Its items are those of RETURNING, and its FROM lacks the target
+    /// table.
     var clauses: SelectSyntax
 }
 

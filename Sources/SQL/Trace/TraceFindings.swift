@@ -28,7 +28,7 @@ package struct TraceFindings {
 
     /// The views that the client may not look behind.
     package var stops: Set<RelationID> = []
-    /// Those that have made the rows.
+    /// The records that produced the rows.
     package var records: Records = [:]
     /// Whether the replay has given the rows that are served.
     package var isFaithful: Bool = true

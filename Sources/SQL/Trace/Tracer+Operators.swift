@@ -43,7 +43,7 @@ extension Tracer {
         return (history, rowOutputs.errors.batches.net)
     }
 
-    /// Its inputs have the numbers of their ports.
+    /// Creates the operator for a node. Its inputs are numbered like their ports.
     private func worker(for node: GraphNode, _ inputs: [[DataType]], _ rowOutputs: TraceOutputs) throws -> Worker {
         var nodes: [GraphNode] = []
         func add(_ kind: OperatorKind, _ ids: [OperatorID], _ types: [DataType]) {
@@ -75,7 +75,7 @@ extension Tracer {
 private struct TraceOutputs: OutputProvider {
     final class Batches: RowOutput {
         var batches: [Delta] = []
-        /// Of all that it has ever got.
+        /// The total size of all batches that this output has ever received.
         private(set) var bytes: Int = 0
 
         func consume(_ delta: Delta) {

@@ -7,7 +7,7 @@ package protocol TraceInput: AnyObject {
         -> [[Delta]]
     /// How the watermark of each partition has moved.
     func watermarks(of table: RelationID) async throws -> [[(time: Int64, value: Int64)]]
-    /// At least these rows of a view, as it serves them.
+    /// Returns the rows of a view in the slice, as the view serves them. It may return further rows.
     func rows(of view: RelationID, in slice: TraceSlice) async throws -> [Delta]
     /// Is told of each further amount of memory, also of none. It throws to end the work.
     func take(_ bytes: Int) throws(QueryError)
@@ -24,7 +24,7 @@ final class TraceStep {
     var rows: [Delta] = []
     /// The same, and the other rows that it has made of its inputs.
     var made: [Delta] = []
-    /// With ``TableSchema/rowErrorColumns``.
+    /// The rows that failed, with the columns ``TableSchema/rowErrorColumns``.
     var errors: [Delta] = []
     /// The side of a join that was read only for the keys of the other side.
     var follower: Int?

@@ -8,7 +8,7 @@ struct OrderedStep {
     private(set) var keys: [(input: Int, own: Int)] = []
     /// Set if a row changes none that this puts before it.
     private(set) var order: SortKey?
-    /// Of a ranking that does not show its numbers.
+    /// The step's top-n, if the step is a ranking that does not output its row numbers.
     private(set) var top: OperatorKind.TopN?
     /// Of window functions that look only so many rows back and ahead.
     private(set) var near: (key: SortKey, frame: WindowFrame)?

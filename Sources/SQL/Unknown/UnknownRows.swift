@@ -35,7 +35,7 @@ struct UnknownRows {
     /// Whether aggregates and ranks go on without the rows that wait.
     var ignoresWaitingRows: Bool { isPartial || holdsWholeWindows }
 
-    /// For the plan of another view.
+    /// A copy of these settings for the plan of another view.
     var foreign: UnknownRows {
         var other: UnknownRows = self
         other.isForeign = true
@@ -277,7 +277,7 @@ extension Plan {
         if case .leaf(let leaf) = self { leaf.mayWait } else { inputs.contains(where: \.mayWait) }
     }
 
-    /// Its largest parts that do not read the rows of a recursion.
+    /// The largest sub-plans that do not read the rows of a recursion.
     fileprivate var withoutRecursion: [Plan] { readsRecursion ? inputs.flatMap(\.withoutRecursion) : [self] }
 
     func joined(_ kind: OperatorKind.Join.Kind, _ right: Plan, _ like: Join) -> Plan {

@@ -8,7 +8,7 @@ extension ExpressionBinder {
         var arguments: [Expression]
         var isDistinct = false
         var filter: Expression?
-        /// Only for ordered aggregates.
+        /// The ORDER BY of an ordered aggregate. It is empty for other aggregates.
         var orderBy: [SortUse] = []
         var fractions: [Double?]?
         var type: DataType
@@ -16,7 +16,7 @@ extension ExpressionBinder {
         var shownAs: DataType?
         /// The type whose ranks it takes and gives.
         var ranked: TypeModifier?
-        /// That of a plug-in's aggregate.
+        /// The function key, if the aggregate comes from a plug-in.
         var key: String?
 
         /// Every expression in the call.

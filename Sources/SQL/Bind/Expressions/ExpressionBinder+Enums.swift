@@ -49,7 +49,7 @@ extension TypeModifier {
             ?? enumType?.rank(of: value)
     }
 
-    /// Not for rows.
+    /// Returns the enum label that has this rank. It does not work for row values.
     func value(ofRank rank: Expression) -> Expression {
         (enumType ?? upstreamType?.order)?.label(of: rank)
             ?? .call(

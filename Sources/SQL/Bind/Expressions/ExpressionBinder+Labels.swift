@@ -3,7 +3,7 @@ internal import Dataflow
 /// What clients are told about the type of a value besides its ``DataType``: that a bigint is an `oid`, or that a text
 /// is a `varchar(20)`. Plans know nothing of it.
 struct TypeLabel: Hashable {
-    /// For an array that is no vector, it is that of the elements.
+    /// The type that clients are told. For an array that is not a vector, it is the type of the elements.
     var alias: PostgresType?
     var modifier: TypeModifier?
     var origin: ColumnSchema.Origin?

@@ -45,7 +45,7 @@ final class ExpressionBinder {
     var intercept: Intercept?
     /// The types of the rows that were bound, by their places.
     var rowTypes: [Int: TypeModifier] = [:]
-    /// In a row policy, the client that it is bound for.
+    /// The client that a row policy is being bound for, if the expression is part of a policy.
     var reader: Restriction?
     /// Binds sub-queries. nil if none are allowed.
     let queries: QueryBinder?

@@ -1,6 +1,6 @@
 internal import Dataflow
 
-/// A row as one value. See ``RecordFunctions``.
+/// A whole row that is used as a single value, as in `ROW(a, b)`. See ``RecordFunctions``.
 struct RecordValue {
     let text: Expression
     let fields: [RecordField]
@@ -37,7 +37,7 @@ struct RecordValue {
         return Bound(expression: value, location: location, ownType: fields[index].ownType)
     }
 
-    /// Also of an array of rows.
+    /// The expression by which the row is compared. It also works for an array of rows.
     var rank: Expression {
         get throws(Failure) {
             if text.type == .text, fields.contains(where: { $0.ownType != nil }) { return try rankByRanksOfFields }

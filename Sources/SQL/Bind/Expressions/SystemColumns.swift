@@ -1,6 +1,7 @@
 internal import Dataflow
 
-/// PostgreSQL's `ctid`, `xmin` and their kin. They are computed where they are named, so other plans pay nothing.
+/// Binds PostgreSQL's system columns, such as `ctid` and `xmin`. They are computed only where a query names them, so
+/// they cost other queries nothing.
 enum SystemColumns {
     enum Anchor {
         /// A table's `_offset`, which follows its `_partition`.

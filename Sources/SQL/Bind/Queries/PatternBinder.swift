@@ -1,6 +1,7 @@
 internal import Dataflow
 
-/// Binds `MATCH_RECOGNIZE` as a processor. That gives the values which the measures read, and a projection does the rest.
+/// Binds `MATCH_RECOGNIZE` as a processor. The processor outputs the values that the measures read, and a projection
+/// over it computes the measures.
 final class PatternBinder {
     private let syntax: PatternSyntax
     private let input: QueryBinder.Source
@@ -13,7 +14,7 @@ final class PatternBinder {
     private var defined: Int?
     private var timeType: DataType = .timestamp
 
-    /// In a measure, it stands for the time of the match.
+    /// The column number that stands for the time of the match in a measure.
     private static let timeColumn: Int = -1
 
     init(_ syntax: PatternSyntax, over input: QueryBinder.Source, _ queries: QueryBinder) {
@@ -66,7 +67,7 @@ final class PatternBinder {
         )
     }
 
-    /// Without its results.
+    /// Returns the compiled pattern, without its results.
     private func compiled() throws(Failure) -> RowPattern {
         guard !syntax.term.mayBeEmpty else {
             throw .unsupported(

@@ -8,7 +8,7 @@ extension QueryBinder {
         var source: Source
         /// The written columns, over those of the table.
         var values: [Expression]
-        /// Of the table.
+        /// The key columns of the table.
         var key: [Int]
         var names: [String]
         var table: TableSchema

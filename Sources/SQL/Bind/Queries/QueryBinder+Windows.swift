@@ -135,7 +135,7 @@ extension QueryBinder {
 
     // MARK: Arguments
 
-    /// For expressions over one row. They may call all functions.
+    /// Returns a binder for expressions over one row. They may call all functions.
     func rowBinder(_ columns: [Scope.Column], clause: String) -> ExpressionBinder {
         let binder: ExpressionBinder = ExpressionBinder(scope: Scope(columns: columns), clause: clause, queries: self)
         binder.readsOtherRows = false

@@ -34,7 +34,14 @@ struct BoundQuery {
     var visiblePlan: Plan { Plan.selecting(plan, Array(columns.indices)) }
 }
 
-/// Binds queries: names to relations and columns, and SELECT to a plan.
+/// Turns the syntax of a query into a ``BoundQuery``: it resolves names to relations and columns, and builds a
+/// ``Plan``.
+///
+/// The binder of a statement creates a query binder for a catalog and a ``Mode``. An ad-hoc query reads the rows that
+/// views have stored, while a maintained view reads the output of their operators. Scalar expressions are left to
+/// ``ExpressionBinder``. The plan then goes to ``Optimiser`` and ``Lowering``.
+///
+/// The extensions in this folder each bind one part of a query, such as FROM, joins or LIMIT.
 final class QueryBinder {
     enum Mode {
         /// Reads the rows of maintained views.

@@ -271,7 +271,7 @@ extension RowCondition {
         self = styled
     }
 
-    /// With the present names of its columns.
+    /// The condition's text with the present names of its columns.
     package var presentText: String {
         guard columns.contains(where: { $0.key != $0.value }) else { return text }
         let expression = RowExpression(text)

@@ -17,7 +17,7 @@ struct SubqueryUse {
     }
 
     var kind: Kind
-    /// Its slots `outer` are the correlations.
+    /// The sub-query's plan. Its slots of the kind `outer` stand for the values that it reads from the outer query.
     var plan: Plan
     /// The outer values that the sub-query reads, as expressions over the outer query's columns.
     var correlations: [Expression]

@@ -9,7 +9,7 @@ struct TrailSyntax: Sendable {
 
     let kind: Kind
     let columns: [String]
-    /// Of the column with the path or the order.
+    /// The name of the added column, which has the path or the order.
     let name: String
     let location: Int
 

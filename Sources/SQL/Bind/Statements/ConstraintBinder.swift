@@ -2,7 +2,7 @@ internal import Dataflow
 
 /// Checks a constraint against its table, and names it as PostgreSQL would.
 struct ConstraintBinder {
-    /// With the constraints that it has so far.
+    /// The table, with the constraints that have been bound so far.
     private(set) var table: Relation
     let catalog: Catalog
     /// The statement.

@@ -1,6 +1,6 @@
 package import Dataflow
 
-/// DROP: finds everything that must be dropped, dependents first.
+/// Binds DROP statements. It finds everything that must be dropped, and lists dependents before what they depend on.
 package enum DropBinder {
     static func bind(_ drop: DropSyntax, catalog: Catalog) throws(Failure) -> [RelationID] {
         var named: [Relation] = []

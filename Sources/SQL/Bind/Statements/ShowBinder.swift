@@ -11,7 +11,7 @@ package struct ShowResult: Hashable, Sendable {
     }
 }
 
-/// SHOW TABLES, SOURCES, VIEWS, SINKS, SCHEMAS, or the columns of one relation.
+/// Binds SHOW TABLES, SOURCES, VIEWS, SINKS and SCHEMAS, and the SHOW that lists the columns of one relation.
 enum ShowBinder {
     static func bind(_ name: String, _ location: Int, catalog: Catalog) throws(Failure) -> ShowResult {
         switch name {

@@ -2,7 +2,7 @@ internal import Dataflow
 
 /// `LIKE name INCLUDING …` among the columns of a table.
 struct LikeSyntax: Sendable {
-    /// By its bit in PostgreSQL's parser.
+    /// The parts that LIKE can copy. Each raw value is the part's bit in PostgreSQL's parser.
     enum Part: UInt32 { case comments = 1, constraints = 4, defaults = 8, generated = 16, identity = 32, indexes = 64 }
 
     var name: NameSyntax

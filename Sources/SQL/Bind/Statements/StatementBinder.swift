@@ -26,7 +26,11 @@ extension Catalog {
     }
 }
 
-/// Gives one statement its meaning for a catalog.
+/// Binds one parsed statement against a catalog, and returns its meaning as a ``BoundStatement``.
+///
+/// This is the entry point of binding. It passes each kind of statement to its own binder, such as ``TableBinder``,
+/// ``ViewBinder`` or ``WriteBinder``. Binding executes nothing: the result only describes the query, the write or the
+/// change of the catalog, and the caller carries it out.
 package struct StatementBinder {
     package private(set) var catalog: Catalog
     package let connectors: [ConnectorDescription]

@@ -1,11 +1,13 @@
 internal import Dataflow
 
-/// Gives a view's new version the operators that its old one has stored, whichever release has planned these. So it can take
-/// their state. That matters more than a better plan if the log no longer has the records.
+/// Gives the new version of a view the operators that are stored for its previous version, whichever release of
+/// Dataprism planned them, so that the new version can take over their state. If the log no longer has the records,
+/// keeping the state matters more than getting a better plan.
 struct StoredPlan {
     private let old: Relation
     private let catalog: Catalog
-    /// Of the plans that both versions would get today.
+    /// The equivalent operators of the two plans that the previous and the new version would get if both were planned
+    /// now.
     private let equivalents: OperatorEquivalence
 
     /// An operator's copy, and the place there of each of its columns.

@@ -1,6 +1,7 @@
 internal import Dataflow
 
-/// CREATE TABLE and CREATE SOURCE.
+/// Binds CREATE TABLE and CREATE SOURCE. It checks the options, the columns, the primary key, the event time and the
+/// topic, and returns the ``Deployment`` that creates the table.
 enum TableBinder {
     static func bind(
         _ create: CreateTableSyntax, _ statement: String, catalog: Catalog, _ connectors: [ConnectorDescription]

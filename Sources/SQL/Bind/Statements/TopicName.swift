@@ -1,6 +1,6 @@
 package import Dataflow
 
-/// The topic of a table that names none.
+/// Chooses the topic of a table whose statement names no topic.
 package enum TopicName {
     private static let bytesMax: Int = 200
 

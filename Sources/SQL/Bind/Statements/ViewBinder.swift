@@ -1,6 +1,7 @@
 internal import Dataflow
 
-/// CREATE [MATERIALIZED] VIEW and ad-hoc queries: binds, optimises, lowers.
+/// Compiles CREATE VIEW, CREATE MATERIALIZED VIEW and ad-hoc queries. It binds the query with ``QueryBinder``,
+/// optimises the plan, and turns the plan into operators with ``Lowering``.
 enum ViewBinder {
     // MARK: views
 

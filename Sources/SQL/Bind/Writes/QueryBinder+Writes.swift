@@ -120,7 +120,7 @@ extension QuerySyntax {
             from: [.rows(id, columns.map(QueryBinder.scopeColumn))])
     }
 
-    /// With the tables of a write's WITH before its own.
+    /// Returns the query with the tables of the write's WITH placed before the query's own.
     func within(_ target: TargetSyntax) -> QuerySyntax {
         var query: QuerySyntax = self
         (query.with, query.recursive) = (target.with + with, recursive ?? target.recursive)

@@ -3,10 +3,10 @@ package import Dataflow
 /// Values of a table's rows that a constraint compares: a unique key, or one side of a foreign key. Rows with a NULL in it
 /// equal no others.
 package struct TableKey: Sendable {
-    /// Of its constraint or index.
+    /// The name of the key's constraint or index.
     package let name: String
     package let table: Relation
-    /// Its columns or expressions, as SQL.
+    /// The key's columns or expressions, as SQL.
     package let parts: [String]
     package var deferral: String?
     /// The parts, bound.

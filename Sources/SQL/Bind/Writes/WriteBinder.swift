@@ -1,6 +1,7 @@
 package import Dataflow
 
-/// UPDATE, DELETE, TRUNCATE and CREATE TABLE AS, and what they share with INSERT.
+/// Binds the statements that change rows, such as INSERT, UPDATE, DELETE, MERGE and TRUNCATE, to a ``WritePlan``. This
+/// file has UPDATE, DELETE, TRUNCATE and CREATE TABLE AS, and the parts that they share with INSERT.
 struct WriteBinder {
     let statement: StatementBinder
 

@@ -1,6 +1,8 @@
 package import Dataflow
 
-/// A statement that changes rows. It holds no value of the moment, so it can run many times.
+/// The compiled form of a statement that changes rows: how the rows are found or computed, and which tables they go to.
+/// ``WriteBinder`` makes it, and the session runs it. It holds no value that depends on when it runs, so a prepared
+/// statement can run the same plan many times.
 package struct WritePlan: Sendable {
     package enum Verb: String, Sendable {
         case insert = "INSERT", update = "UPDATE", delete = "DELETE", truncate = "TRUNCATE TABLE", copy = "COPY"
@@ -31,7 +33,7 @@ package struct WritePlan: Sendable {
         package var row: [Expression] = []
         /// The columns that the records have.
         package var written: [Int] = []
-        /// Those that the statement gives a value.
+        /// The columns to which the statement assigns a value.
         package var assigned: [Int] = []
         /// The columns in which NULL stands for the next number.
         package var numbered: [Int] = []
@@ -60,7 +62,7 @@ package struct WritePlan: Sendable {
     package static let given: RelationID = "_dataprism.given"
 
     package let verb: Verb
-    /// Only TRUNCATE has several, or none.
+    /// The tables that the statement writes. Only TRUNCATE has several or none.
     package var targets: [WriteTarget]
     /// nil if no rows are written.
     package var rewrite: Rewrite?
@@ -117,7 +119,7 @@ package struct WritePlan: Sendable {
 package struct WriteTarget: Sendable {
     package let relation: Relation
     package let schema: TableSchema
-    /// Its CHECK constraints, in the order of their names.
+    /// The table's CHECK constraints, in the order of their names.
     package let checks: [(name: String, condition: Expression)]
     /// All tables of its topic, beginning with this one.
     package let tables: [TableSchema]
@@ -126,13 +128,13 @@ package struct WriteTarget: Sendable {
 
     /// Its unique keys, but for those that follow from the primary key.
     package var uniques: [TableKey] = []
-    /// Its own foreign keys, and those that refer to it.
+    /// The table's own foreign keys, and the foreign keys that refer to the table.
     package var references: [ForeignKey] = []
     package var referrers: [ForeignKey] = []
     /// See ``Catalog/rules(of:)``.
     package var rules: Set<TableRule> = []
 
-    /// Its rows, or the first ones.
+    /// Returns a query for the table's rows, or for the first `limit` of them.
     package func rows(_ catalog: Catalog, limit: Int32? = nil) throws(SQLError) -> WritePlan.Query {
         try select(schema.columns.indices.map(column), catalog, limit: limit)
     }
