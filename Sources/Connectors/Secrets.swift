@@ -53,7 +53,8 @@ package struct Secrets: Sendable {
         let count = read(descriptor, &bytes, bytes.count)
         guard count >= 0 else { throw ConnectorError("cannot read \"\(path)\": \(String(cString: strerror(errno)))") }
         guard count <= Self.bytesMax, let text = String(validating: bytes.prefix(count), as: UTF8.self) else {
-            throw ConnectorError("\"\(path)\" is no secret: it has more than \(Self.bytesMax) bytes, or is no text")
+            throw ConnectorError(
+                "\"\(path)\" cannot be a secret: it has more than \(Self.bytesMax) bytes, or is not text")
         }
         return String(text[..<(text.lastIndex { !$0.isNewline }.map { text.index(after: $0) } ?? text.startIndex)])
     }

@@ -106,7 +106,7 @@ package actor PeerDirectory {
         var connection = try await transport.connect(to: endpoint, purpose: key.purpose)
         // The peer knows the connection by the incarnation that this node had when it began to connect.
         while identity != own {
-            connection.close(CallError(.stale, "this node has begun another life"))
+            connection.close(CallError(.stale, "this node has joined the cluster again as a new incarnation"))
             identity = own
             connection = try await transport.connect(to: endpoint, purpose: key.purpose)
         }

@@ -93,7 +93,7 @@ final class APIClient {
 
     private static func endpoint(of url: URL) throws(ConnectorError) -> HTTPEndpoint {
         guard url.host != nil, ["http", "https"].contains(url.scheme?.lowercased()) else {
-            throw ConnectorError("\(shown(url)) is no HTTP address")
+            throw ConnectorError("\(shown(url)) is not an HTTP address")
         }
         return try HTTPEndpoint(url.absoluteString)
     }

@@ -91,7 +91,7 @@ struct APIConnector: ConnectorKind {
             "must be an address without a password")
         try need(
             url.contains("{parameter}") == !BusSource.list(options["parameters"]).isEmpty, "url",
-            "needs {parameter} exactly if there are parameters")
+            "must contain {parameter} if the option \"parameters\" is set, and must not otherwise")
         try need(!BusSource.list(options["parameters"]).isEmpty, "parameters", "names no value")
         try need(
             options["schedule"].flatMap(Schedule.init) != nil, "schedule",
@@ -113,7 +113,7 @@ struct APIConnector: ConnectorKind {
             options["oauth_client_id"] != nil && options["oauth_client_secret"] != nil, "oauth_url",
             "needs the client's id and secret")
         for name in ["records", "paging", "schedule", "interval", "id_field"] {
-            try need(mode != "events", name, "is not for events")
+            try need(mode != "events", name, "cannot be used with mode = 'events'")
         }
     }
 

@@ -148,7 +148,7 @@ final class OpenAIFunctionClient: FunctionClient {
                 }
             }
         }
-        guard let found else { throw Self.mistake("there are no embeddings in it when \(reply.shown)") }
+        guard let found else { throw Self.mistake("the answer has no embeddings when \(reply.shown)") }
         guard found.count == count else {
             throw CallFailure(.passing, "there are \(found.count) embeddings for \(count) texts; \(reply.shown)")
         }
@@ -162,7 +162,7 @@ final class OpenAIFunctionClient: FunctionClient {
 
     private func chat(in reply: ServiceClient.Reply) throws(CallFailure) -> Result<Datum, CallFailure> {
         guard JSONPath.text("choices", in: reply.body) != nil else {
-            var failure = CallFailure(.passing, "there are no choices in it when \(reply.shown)")
+            var failure = CallFailure(.passing, "the answer has no choices when \(reply.shown)")
             failure.isUnclear = true
             throw failure
         }

@@ -28,7 +28,7 @@ struct BucketSink: SinkTarget {
         guard access.pattern.isEmpty else { throw OptionError(table: sink.name, option: "path", "must have no * or ?") }
         guard let name, column == nil else { return }
         throw OptionError(
-            table: sink.name, option: "partition_column", "is \"\(name)\", which is no column with dates or timestamps")
+            table: sink.name, option: "partition_column", "is \"\(name)\", which is not a date or timestamp column")
     }
 
     func open(_ last: SinkRecord?) -> Bool { last == nil }

@@ -120,7 +120,9 @@ actor BusSink: SinkTarget {
     /// Removes the retained messages under the rows' former routes. All rows are sent afterwards, because one row's former
     /// route may be the present route of another.
     private func clearUnescapedRoutes(of batch: SinkBatch, slices: Int) throws(ConnectorError) {
-        guard let publisher: any BusPublisher = self.publisher else { throw ConnectorError("the broker has gone") }
+        guard let publisher: any BusPublisher = self.publisher else {
+            throw ConnectorError("the connection to the broker was lost")
+        }
         var former: RoutedFormat = format
         former.writesUnescapedRoutes = true
         let text = SinkText(batch, of: sink, former, slices: slices, isMessages: true)
@@ -159,7 +161,9 @@ actor BusSink: SinkTarget {
     }
 
     private func send(_ slice: Int, _ range: Range<Int>?, _ kept: CachedText, name: [UInt8]) throws(ConnectorError) {
-        guard let publisher: any BusPublisher = self.publisher else { throw ConnectorError("the broker has gone") }
+        guard let publisher: any BusPublisher = self.publisher else {
+            throw ConnectorError("the connection to the broker was lost")
+        }
         let rows: SinkRows = kept.rows(ofSlice: slice)
         let range: Range<Int> = range ?? 0..<rows.count
         func refused(_ error: ConnectorError, isTooLarge: Bool) -> ConnectorError {

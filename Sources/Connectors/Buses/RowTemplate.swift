@@ -67,7 +67,7 @@ struct RowTemplate: Sendable {
             }
             guard rest.first == "{", let end: Substring.Index = rest.firstIndex(of: "}") else {
                 throw OptionProblem(
-                    "option \"\(option)\" has a brace without its partner", hint: "Write {column}, or {{ for a brace.",
+                    "option \"\(option)\" has an unmatched brace", hint: "Write {column}, or {{ for a brace.",
                     option: option)
             }
             let name: Substring = rest[..<end].dropFirst()

@@ -20,7 +20,9 @@ extension CaptureSource: AuxiliaryTaskSource {
             {
                 answer.ticket = order.ticket
                 do throws(ConnectorError) {
-                    guard order.server == server else { throw access.failure("the node reaches another server") }
+                    guard order.server == server else {
+                        throw access.failure("the node reaches another database server than the source does")
+                    }
                     try await read(order, session, task, into: &batch, &answer)
                 } catch { answer.failure = error.message }
             } else if last != nil {
@@ -68,7 +70,8 @@ extension CaptureSource: AuxiliaryTaskSource {
             if let held, let limit: Int = SlotLimit.bytes(options), held > limit {
                 // The task may have read on since these positions. The next call gets newer ones.
                 guard try stream.giveUpSlot(readUpTo: offset) else {
-                    throw ConnectorError("the slot \(claim.name) is beyond its limit, but somebody has read on")
+                    throw ConnectorError(
+                        "the slot \(claim.name) is beyond its limit, but is kept because it was read meanwhile")
                 }
                 await report(nil)
             }

@@ -167,7 +167,7 @@ extension CapturedTables {
         if let copy: CaptureState.Copy = table.state?.copy, copy.only == nil {
             // A copy that has just been ordered has these values anyway.
             if copy.ends != nil {
-                copyAgain(table, because: "it has got a column during its copy", isForNewColumns: true)
+                copyAgain(table, because: "a column was added to it during its copy", isForNewColumns: true)
             }
         } else {
             table.copy = nil

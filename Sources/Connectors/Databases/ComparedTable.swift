@@ -36,7 +36,7 @@ extension DatabaseConnector: ComparingConnector {
             // It may have been renamed, and a repair would then empty it.
             for name in binding.unfed(of: schema) where !dropped.contains(name) {
                 throw ConnectorError(
-                    "the source has yet to learn what has become of \"\(name)\" in \(remote.fullName): try again")
+                    "the source has not yet seen the change to \"\(name)\" in \(remote.fullName): try again")
             }
             if let obstacle: String = binding.obstacle(for: schema, captures: interval == nil) {
                 throw ConnectorError(obstacle)
@@ -184,7 +184,7 @@ private struct ComparedTable: RemoteSide {
             }
             found.isWhole = open.isEmpty
             found.notes = dropped.filter(schema.isField).map {
-                "\(table.fullName) has no column for \"\(schema.columns[$0].name)\", so that does not count"
+                "\(table.fullName) has no column for \"\(schema.columns[$0].name)\", so that column is not compared"
             }
             return found
         }

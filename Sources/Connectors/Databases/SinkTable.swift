@@ -20,7 +20,7 @@ struct SinkTable: Sendable {
 
     init(_ sink: SinkDefinition, named name: String, _ session: any DatabaseSession) throws(ConnectorError) {
         let (found, parts): (RemoteTable?, [String]) = (try session.describe(name), RemoteTable.parts(of: name))
-        guard parts.count <= 2 else { throw ConnectorError("\(name) is no name of a table: write schema.table") }
+        guard parts.count <= 2 else { throw ConnectorError("\(name) is not a valid table name: write schema.table") }
         let schema: String = try parts.count == 2 ? parts[0] : session.standardSchema()
         (self.sink, exists) = (sink, found != nil)
         table = found ?? RemoteTable(schema: schema, name: parts[parts.count - 1])

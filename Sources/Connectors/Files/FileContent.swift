@@ -17,7 +17,7 @@ package struct FileContent {
     package func read(into buffer: UnsafeMutableRawBufferPointer) throws(ConnectorError) -> Int {
         let count: Int = try stream.read(into: buffer)
         guard count > 0 || stream.isWhole else {
-            throw ConnectorError("\"\(stream.path)\" is cut: its end is missing", isFinal: true)
+            throw ConnectorError("\"\(stream.path)\" is cut off: its end is missing", isFinal: true)
         }
         return count
     }

@@ -21,7 +21,7 @@ struct BucketStore: FileStore {
                     answer.xml?["Code"] == "NoSuchBucket" ? .passing : .missing, "\(address)\(name): it does not exist")
             }
             guard answer.status != 416, answer.body.readableBytes > 0 else {
-                throw LakeError(.lasting, "\(address)\(name): it is cut")
+                throw LakeError(.lasting, "\(address)\(name): the file is truncated")
             }
             answer.body.withUnsafeReadableBytes { bytes += $0 }
             end =

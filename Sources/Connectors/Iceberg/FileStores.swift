@@ -52,7 +52,7 @@ struct FolderStore: FileStore {
                 while count < wanted.count, let base = target.baseAddress {
                     let got: Int = pread(descriptor, base + count, wanted.count - count, wanted.lowerBound + count)
                     try Self.check(got >= 0 || errno == EINTR)
-                    guard got != 0 else { throw LakeError(.lasting, "it is cut") }
+                    guard got != 0 else { throw LakeError(.lasting, "the file is truncated") }
                     count += max(got, 0)
                 }
             }

@@ -98,7 +98,7 @@ struct IcebergManifest: Sendable {
                 throw LakeError(.lasting, "it has a record that cannot be read")
             }
         }
-        guard file.isWhole, !bytes.isEmpty else { throw LakeError(.lasting, "it is cut") }
+        guard file.isWhole, !bytes.isEmpty else { throw LakeError(.lasting, "the file is truncated") }
     }
 
     private static func bytes(of value: JSONB?) -> [UInt8]? {
@@ -131,7 +131,7 @@ struct IcebergManifest: Sendable {
 
     /// The files that it has not deleted.
     func files(in bytes: [UInt8]) throws -> [IcebergFile] {
-        guard bytes.count >= numbers[0] else { throw LakeError(.lasting, "it is cut") }
+        guard bytes.count >= numbers[0] else { throw LakeError(.lasting, "the file is truncated") }
         func map<Value>(_ pairs: JSONB?, _ value: (JSONB?) -> Value?) -> [Int: Value] {
             (pairs?.elements ?? []).reduce(into: [:]) { $0[$1["key"]?.integer ?? 0] = value($1["value"]) }
         }

@@ -147,7 +147,7 @@ actor IcebergSink: SinkTarget {
         }
         throw LakeError(
             .lasting,
-            "the Iceberg table \"\(access.name)\" has the columns (\(columns.joined(separator: ", "))). Give the sink a view with only such, or name another table. Elements of lists must be optional, and a sink writes no struct, map or fixed"
+            "the Iceberg table \"\(access.name)\" has the columns (\(columns.joined(separator: ", "))). Give the sink a view whose columns fit these, or name another table. Elements of lists must be optional, and a sink writes no struct, map or fixed"
         )
     }
 

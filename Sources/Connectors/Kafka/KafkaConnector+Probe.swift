@@ -37,7 +37,7 @@ extension KafkaConnector {
             _ = try await KafkaStart(of: table).find(in: topic, partitions: count, consumer)
         } catch {
             // A source that runs has long left its start behind.
-            findings.notes.append("it could not begin now: \(error.message)")
+            findings.notes.append("a source could not start reading now: \(error.message)")
             findings.startProblem = error.message
         }
         findings.given = KafkaPart.allCases.compactMap { part in

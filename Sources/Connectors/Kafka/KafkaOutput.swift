@@ -205,7 +205,7 @@ actor KafkaTopicOutput: KafkaOutput {
     private static func lost(_ what: String) -> LogError {
         LogError(
             .storage,
-            "the topic \(marks.topic) \(what): nobody knows any more whether the last rows have arrived. Create the sink anew"
+            "the topic \(marks.topic) \(what): the sink can no longer tell whether its last rows have arrived. Create the sink anew"
         )
     }
 

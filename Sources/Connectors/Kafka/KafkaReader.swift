@@ -27,7 +27,7 @@ final class KafkaReader: TopicReader {
     ) async throws(ConnectorError) -> [RecordBatch] {
         guard topic.starts.indices.contains(partition) else {
             throw ConnectorError(
-                "nobody knows where partition \(partition) of \(topic.table.kafkaTopic) begins", isFinal: true)
+                "the first offset of partition \(partition) of \(topic.table.kafkaTopic) is not known", isFinal: true)
         }
         let start: Int64 = topic.starts[partition]
         let borrowed: IdleMessages =

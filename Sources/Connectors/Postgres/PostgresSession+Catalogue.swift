@@ -68,14 +68,15 @@ extension PostgresSession {
                 + "IDENTITY DEFAULT, or replace the column by a STORED one, or poll the table with the option cursor"
         }
         if !["r", "p"].contains(head[3]) || head[4] != "p" {
-            table.obstacle = "\(table.fullName) is no table with a log: poll it, with the option cursor"
+            table.obstacle =
+                "\(table.fullName) is not a table whose changes are in the write-ahead log: poll it, with the option cursor"
         } else if key.isDeferred {
             table.obstacle =
                 "the key of \(table.fullName) is deferrable, so the log does not tell its rows apart: poll it"
         } else if table.excludesChildren, !head[6].isEmpty {
             table.caveat =
                 "the rows of tables that inherit from \(table.fullName), such as \(head[6]), are left out: "
-                + "give each child a source, and unite them in a view"
+                + "give each child a source, and combine them in a view with UNION ALL"
         } else if table.identity.isEmpty, table.identityProblem == nil {
             table.caveat =
                 "\(table.fullName) has no key, so only inserted rows come. Updates and deletions are not seen"

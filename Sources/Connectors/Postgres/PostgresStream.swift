@@ -196,7 +196,7 @@ final class PostgresStream: ChangeStream {
             "SELECT \(inclusion), \(publishedParent) FROM pg_class c WHERE c.oid = \(table.id)", count: 2)
         guard found[1].isEmpty else {
             throw ConnectorError(
-                "\(table.fullName) is a partition of \(found[1]), and the server tells its changes as that table's: "
+                "\(table.fullName) is a partition of \(found[1]), and the server publishes its changes as that table's: "
                     + "give this source a connection of its own, or filter the other in a view")
         }
         if let publication, let problem: String = try session.lacks(table, in: publication) {

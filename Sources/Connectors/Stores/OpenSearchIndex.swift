@@ -64,7 +64,7 @@ struct OpenSearchIndex: VersionedStore {
         guard name == name.lowercased(), !name.contains(where: "\\/*?\"<>| ,#:".contains),
             name.first.map("_-+.".contains) == false
         else {
-            return "\"\(name)\" is no name of an index: use small letters, digits, - and _, with a letter in front"
+            return "\"\(name)\" is not a valid index name: use small letters, digits, - and _, with a letter in front"
         }
         let count: Int = Self.list("$", in: try await ask("GET", "\(index)/_mapping", mayLack: true)).count
         return count > 1 && !sink.key.isEmpty

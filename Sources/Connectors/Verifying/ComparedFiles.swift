@@ -21,7 +21,7 @@ extension FileConnector: ComparingConnector {
                 }
             }
         }
-        if !isDocument { side.mayLack = "logs may be deleted, so only their keys count" }
+        if !isDocument { side.mayLack = "logs may be deleted, so only the keys that they still have are compared" }
         side.wait(for: .milliseconds(options.isOn("follow") ? 300 : 0))
         return side
     }
@@ -62,7 +62,7 @@ extension BucketConnector: ComparingConnector {
         }
         var side: ScannedSide = try objects(table.schema, table.context.format, table.context.options, columns: columns)
         { Int($0.time) }
-        side.mayLack = "objects may be deleted, so only their keys count"
+        side.mayLack = "objects may be deleted, so only the keys that they still have are compared"
         side.wait(for: interval + .milliseconds(200))
         return side
     }

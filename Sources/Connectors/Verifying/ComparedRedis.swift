@@ -29,8 +29,10 @@ extension RedisConnector: ComparingConnector {
         }
         side.columns = TextPairs.columns("key", "value")
         side.projection = { Self.pairs(of: $0, sink, commands) }
-        if commands.expiry != nil { side.mayLack = "keys expire, so missing ones do not count" }
-        if sink.options["prefix"] == nil { side.mayHaveMore = "the sink has no prefix, so only its own keys count" }
+        if commands.expiry != nil { side.mayLack = "keys expire, so missing keys are not reported as differences" }
+        if sink.options["prefix"] == nil {
+            side.mayHaveMore = "the sink has no prefix, so only the keys of its own rows are compared"
+        }
         side.applyRepair = { differences, _ async throws(ConnectorError) in
             try await Self.applyRepair(differences, link, commands)
         }

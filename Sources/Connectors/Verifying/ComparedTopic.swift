@@ -54,7 +54,7 @@ extension KafkaConnector: ComparingConnector {
                 try await consumer.configurations(of: [table.kafkaTopic])[table.kafkaTopic]?["cleanup.policy"]
                     != "compact"
             else { return }
-            side.mayLack = "the topic may delete old records, so only its keys count"
+            side.mayLack = "the topic may delete old records, so only the keys that it still has are compared"
         }
         return side
     }

@@ -31,7 +31,7 @@ package struct ControlHistory: Sendable {
         let verdict: ControlState.Verdict = state.begin(with: found)
         return Entry(
             offset: found.offset, time: found.time, kind: "state", who: "",
-            what: "the fold at version \(found.state.version)", why: "",
+            what: "the compacted state at version \(found.state.version)", why: "",
             refusal: verdict == .accepted ? nil : state.rejections.last?.reason)
     }
 
@@ -50,7 +50,7 @@ package struct ControlHistory: Sendable {
             line.what = message
         case .mark(let mark):
             line.kind = "state"
-            line.what = "the fold at version \(mark.version)"
+            line.what = "the compacted state at version \(mark.version)"
         case .chunk(let chunk):
             line.kind = StateChunks.chunkKind
             line.what = "\(chunk.header.number + 1) of \(chunk.header.count)"
@@ -114,7 +114,7 @@ package struct ControlHistory: Sendable {
             line.what = change.operations.map { $0.text(catalog) }.joined(separator: ", ")
         case .state(let folded):
             line.kind = "state"
-            line.what = "the fold at version \(folded.version)"
+            line.what = "the compacted state at version \(folded.version)"
         case .cluster(let record):
             line.who = name(record.author, before)
             describe(record, before: before, offset: offset, into: &line)

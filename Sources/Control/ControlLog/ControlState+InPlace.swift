@@ -10,7 +10,7 @@ extension ControlState {
         if let reason: String = update(id, operation) { return reason }
         guard let schema: TableSchema = catalog[id]?.schema,
             let place: Int = topics[schema.topic]?.tables.firstIndex(where: { $0.schema.id == id })
-        else { return "\"\(id.label)\" is no table" }
+        else { return "\"\(id.label)\" is not a table" }
         topics[schema.topic]?.tables[place].schema.amendments = schema.amendments
         return nil
     }
@@ -18,7 +18,7 @@ extension ControlState {
     mutating func followOptions(of id: RelationID) -> String? {
         guard let schema: TableSchema = catalog[id]?.schema,
             let place: Int = topics[schema.topic]?.tables.firstIndex(where: { $0.schema.id == id })
-        else { return "\"\(catalog.name(of: id))\" is no table" }
+        else { return "\"\(catalog.name(of: id))\" is not a table" }
         topics[schema.topic]?.tables[place].schema = schema
         return nil
     }

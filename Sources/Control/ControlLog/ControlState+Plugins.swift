@@ -72,6 +72,6 @@ extension ControlState {
         let outputs: Set<OperatorID?> = Set(ids.map { catalog[$0]?.node })
         let keys: Set<String> = Set(feeders { outputs.contains($0.id) }.flatMap(\.pluginKeys))
         return keys.isEmpty
-            ? nil : "It calls \(PluginSignature.titles(keys)); a plug-in must throw an error, and not trap"
+            ? nil : "It calls \(PluginSignature.titles(keys)); a plug-in must throw an error, and not crash"
     }
 }

@@ -78,7 +78,7 @@ package struct ControlState: Sendable {
 
     /// Folds the record at `offset`. Offsets may have gaps, because records are trimmed. `size` is its bytes.
     package mutating func apply(_ entry: ControlEntry, offset: Int64, appendTime: Int64, size: Int = 0) -> Verdict {
-        precondition(offset >= nextOffset, "control record \(offset) is folded twice")
+        precondition(offset >= nextOffset, "control record \(offset) is applied twice")
         nextOffset = offset + 1
         chunks.count(entry, size: size)
         if case .extended = entry { isComplete = false }
@@ -110,7 +110,7 @@ package struct ControlState: Sendable {
 
     private mutating func skip(_ kind: String, _ version: Int) -> Verdict {
         isComplete = false
-        let reason = "kind \(kind) of version \(version) is not known, or has something in it that is not"
+        let reason = "kind \(kind) of version \(version) is not known, or has content that this build cannot read"
         let isChange = [.deploy, .drop, .access].contains(ControlCodec.Kind(rawValue: kind))
         return isChange && member(below: version) == nil ? miss(reason) : .rejected(reason)
     }
@@ -225,7 +225,7 @@ package struct ControlState: Sendable {
     /// Judges a marker like the compacted state that follows it in chunks.
     private mutating func mark(_ mark: StateChunks.Marker, offset: Int64, time: Int64) -> Verdict {
         if let member: NodeID = member(below: WireVersions.stateChunks) {
-            return .rejected("\(member) runs a build that cannot read a folded state in pieces")
+            return .rejected("\(member) runs a build that cannot read a compacted state in chunks")
         }
         let verdict: Verdict = compare(version: mark.version, hash: mark.hash)
         guard verdict == .accepted else { return verdict }
@@ -533,11 +533,13 @@ package struct ControlState: Sendable {
     }
 
     private mutating func crash(_ crash: CrashRecord) -> Verdict {
-        guard readsSnapshots else { return .rejected("a node runs a build that does not count traps") }
+        guard readsSnapshots else {
+            return .rejected("a node runs a build that does not count crashes: upgrade that node first")
+        }
         let names = crash.relations.filter { name in
             catalog[name]?.isMaintained == true && suspended[name] == nil
         }
-        guard !names.isEmpty else { return .rejected("it was not in a view that is still running") }
+        guard !names.isEmpty else { return .rejected("the crash was not in a view that is still running") }
         for name in names {
             let earlier = crashes[name] ?? []
             if earlier.count < 2, !earlier.contains(crash) { crashes[name] = earlier.filter(crash.repeats) + [crash] }

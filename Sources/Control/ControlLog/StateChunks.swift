@@ -155,7 +155,8 @@ package enum StateChunks {
         let value: Value = try ControlCodec.decodeValue(bytes)
         let again: [UInt8] = try ControlCodec.encodeValue(value)
         guard again == bytes || JSONKeys(bytes).isCovered(by: JSONKeys(again)) else {
-            throw CoordinationError(.log, "a folded state has fields that this build does not know")
+            throw CoordinationError(
+                .log, "the control log's compacted state has fields that this build does not know: upgrade this node")
         }
         return value
     }

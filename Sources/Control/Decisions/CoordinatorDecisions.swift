@@ -299,7 +299,9 @@ package struct CoordinatorDecisions: Sendable {
                     term: cluster.term + 1, after: cluster.term, author: facts.own.incarnation, reason: reason))
         }
         if cluster.leadTarget == facts.own {
-            append(.lead(after: cluster.term), record("the lead was handed to it"), now: now, into: &effects)
+            append(
+                .lead(after: cluster.term), record("the previous coordinator handed over to it"), now: now,
+                into: &effects)
             return
         }
         let reason: String
@@ -468,7 +470,7 @@ package struct CoordinatorDecisions: Sendable {
                 reason = "gossip considers it dead" + (facts.isGone(registration.node) ? ": its port is closed" : "")
             case .left:
                 guard isCondemned(registration.node, for: settings.leaveTimeout, now: now) else { continue }
-                reason = "it said goodbye but did not leave"
+                reason = "it announced that it was stopping, but did not leave"
             case .alive, .suspect:
                 guard unreported.contains(registration.node) else { continue }
                 reason = "its reports do not reach the coordinator"

@@ -174,7 +174,7 @@ package struct EpochDriver: Sendable {
             pipeline.changed(reports, &dataflow, &pass)
             if dataflow.isLive { changeOrLook(&pass) } else { replay(&pass) }
         case .resting, .gathering, .opening, .measuring, .looking, .fixing, .importing, .closing, .paused, .over:
-            preconditionFailure("the main lane had nothing to do")
+            preconditionFailure("the main dataflow had nothing to do")
         }
     }
 
@@ -329,7 +329,7 @@ package struct EpochDriver: Sendable {
         let most: Int64 = dataflow.lookups.isHeadIncomplete && !isClosing ? 0 : dataflow.settings.limits.recordsMax
         let isNearlyDone: Bool = dataflow.backfills[id]?.hasFewRecordsLeft(to: head) == true
         guard var plan = dataflow.backfills[id]?.nextStep(head, recordsMax: most, isClosing: isClosing, now: pass.now)
-        else { preconditionFailure("lane \(id.rawValue) has no backfill") }
+        else { preconditionFailure("dataflow \(id.rawValue) has no backfill") }
         pipeline.guardStep(&plan, records: 0, dataflow, pass.controlState)
         // The main dataflow waits for the last steps, so these must not rest.
         if isClosing || isNearlyDone { for index in plan.shares?.indices ?? 0..<0 { plan.shares?[index].cpu = nil } }

@@ -22,7 +22,7 @@ package struct GraphInputs: Sendable {
         for node in nodes {
             for input in node.inputs where !own.contains(input) {
                 guard let source = catalog.node(input) else {
-                    preconditionFailure("the fold accepts no operator \(input.rawValue) that is not there")
+                    preconditionFailure("the control state accepted the missing operator \(input.rawValue)")
                 }
                 if case .view(let view) = source.kind {
                     views[view.id, default: Seed(output: input)].consumers.insert(node.id)

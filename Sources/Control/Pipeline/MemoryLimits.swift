@@ -83,7 +83,7 @@ struct MemoryLimits: Sendable {
     /// The control log says that the views are suspended, or that they are gone. Returns the step that has waited.
     mutating func release(_ id: DataflowID) -> [StepReport] {
         guard let reports = held.removeValue(forKey: id) else {
-            preconditionFailure("lane \(id.rawValue) waits for no suspension")
+            preconditionFailure("dataflow \(id.rawValue) waits for no suspension")
         }
         return reports
     }

@@ -15,7 +15,8 @@ package struct PartialReplays: Sendable {
     private var joining: Backfill?
 
     package static let discarded = CoordinationError(.refused, "the replay was discarded")
-    private static let moving = CoordinationError(.notReady, "work is moving between nodes")
+    private static let moving = CoordinationError(
+        .notReady, "work is moving between nodes; try again when the move has ended")
 
     var waitingVersion: Int64? { waiting?.version }
 

@@ -227,7 +227,7 @@ struct ResumePlanner {
         }
         if let table = controlState.cutTable(neededBy: input.nodes, controlState.catalog) {
             return .impossible(
-                "the first records of \"\(controlState.catalog.name(of: table))\" were deleted, and no snapshot has what came of them"
+                "the first records of \"\(controlState.catalog.name(of: table))\" were deleted, and no snapshot has the rows that were computed from them"
             )
         }
         return .resume(resumption(of: sink, input, points, passed: passed ?? 0, nil))

@@ -46,7 +46,7 @@ struct MQTTConnector: BusConnector {
         let filters: [String] = BusSource.list(options["topics"])
         for filter in filters.isEmpty ? [""] : filters where filter.isEmpty || mosquitto_sub_topic_check(filter) != 0 {
             throw OptionProblem(
-                "option \"topics\" has \"\(filter)\", which is no filter",
+                "option \"topics\" has \"\(filter)\", which is not an MQTT topic filter",
                 hint: "+ stands for one whole level, and a last # for the rest.", option: "topics")
         }
         for name in ["id_header", BusPart.headers.name] where options[name] != nil && options["version"] == "3.1.1" {

@@ -168,7 +168,7 @@ final class MQTTLink {
         while true {
             try check(mosquitto_loop_write(handle, 1))
             guard mosquitto_want_write(handle) else { return }
-            try deadline.check("MQTT broker \(address) has taken nothing")
+            try deadline.check("MQTT broker \(address) has not accepted any data")
             wait(for: POLLOUT, BrokerDeadline.pollMilliseconds)
         }
     }

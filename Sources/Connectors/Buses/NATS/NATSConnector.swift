@@ -65,7 +65,8 @@ struct NATSConnector: BusConnector {
         for (index, subject) in subjects.enumerated() {
             let parts: [Substring] = subject.split(separator: ".", omittingEmptySubsequences: false)
             guard !parts.contains(""), !parts.dropLast().contains(">"), !subject.contains(where: \.isWhitespace) else {
-                throw OptionProblem("option \"subject\" has \"\(subject)\", which is no subject", option: "subject")
+                throw OptionProblem(
+                    "option \"subject\" has \"\(subject)\", which is not a valid NATS subject", option: "subject")
             }
             if let other: String = subjects[..<index].first(where: { overlap($0.split(separator: "."), parts) }) {
                 throw OptionProblem(

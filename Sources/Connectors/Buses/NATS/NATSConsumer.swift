@@ -122,7 +122,7 @@ final class NATSConsumer: BusConsumer {
         let text: String = "the stream \"\(stream.name)\" \(what)"
         guard bus.continuesAfterGaps else {
             throw link.failure(
-                "\(text). Reset the source, or create it with on_gap = 'continue' if it shall go on next time",
+                "\(text). Reset the source, or create it with on_gap = 'continue' so that it continues after such a gap",
                 isFinal: true)
         }
         messages.addGap(text)

@@ -46,7 +46,7 @@ extension PackedFormat {
         let unpacker: any Unpacker = try unpacker(of: input, for: table)
         var lines: [UInt8] = []
         while try unpacker.unpack(to: &lines) { try hold(lines.count) }
-        guard unpacker.isWhole else { throw ConnectorError("is cut: its end is missing", isFinal: true) }
+        guard unpacker.isWhole else { throw ConnectorError("is cut off: its end is missing", isFinal: true) }
         return lines
     }
 }
