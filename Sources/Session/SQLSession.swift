@@ -4,7 +4,7 @@ internal import Dataflow
 package import Log
 package import SQL
 
-/// What all sessions of a node share.
+/// Opens the sessions of a node, and holds the services and caches that all of them share.
 package struct Sessions: Sendable {
     let runtime: NodeRuntime
     package let system: any SystemSchemas
@@ -53,7 +53,15 @@ package struct Sessions: Sendable {
     package func cancel(query id: Int) -> Bool { queries.cancel(id) }
 }
 
-/// Runs one client's statements, one after the other. It knows no protocol.
+/// Runs one client's SQL statements, one after the other, and holds the client's settings, prepared statements and open
+/// transaction.
+///
+/// A session knows no protocol. The code for PostgreSQL's protocol or for HTTP opens one from ``Sessions``, passes it a
+/// text, and turns each ``StatementResult`` or ``SessionError`` into its own messages. The session parses and binds each
+/// statement with the client's present rights, and acts on the node through its ``SessionBackend``.
+///
+/// A session remembers what it has written and read, and its later reads are never older. A statement that fails inside
+/// a transaction fails that transaction.
 package actor SQLSession {
     package let backend: SessionBackend
     /// See ``NodeRuntime/ageOfRows``.
@@ -84,7 +92,7 @@ package actor SQLSession {
     var copying: RunningCopy?
     /// What `set_config` is asked to do in the running query.
     var configured: SettingChanges?
-    /// What it listens to.
+    /// The subscriptions of the session's `LISTEN` statements, by channel.
     var channels: [String: Listening] = [:]
     var drawn: DrawnNumbers = DrawnNumbers()
     /// nil if the running query cannot use advisory locks.

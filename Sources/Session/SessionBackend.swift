@@ -3,7 +3,8 @@ package import Dataflow
 package import Log
 package import SQL
 
-/// What a session does to the node, with the rights of its client.
+/// Reads and changes the node's catalog for one client. Sessions and features both change definitions through it, so
+/// that each change is checked, audited and recorded in the history in the same way.
 package struct SessionBackend: Sendable {
     let runtime: NodeRuntime
     package let sessions: Sessions

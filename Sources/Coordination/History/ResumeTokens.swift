@@ -11,14 +11,14 @@ package import Log
 /// What follows a `~` says which rows the subscriber has, and who got the token. This type ignores it.
 package struct ResumeTokens: Sendable {
     let lineage: Lineage
-    /// Tells the view from all others, also from those of other logs.
+    /// A hash that tells the view from all other views, including those of other logs.
     private let identity: UInt64
     private let partitions: [TopicPartition]
 
     /// What a token says.
     private enum Reading {
         case logPosition(LogPosition)
-        /// The hash is that of the log position's input.
+        /// The token has only the epoch, and a hash of the offsets.
         case epoch(Epoch, clock: Int64?, hash: Substring)
     }
 
@@ -53,14 +53,14 @@ package struct ResumeTokens: Sendable {
         }
     }
 
-    /// nil if they do not fit.
+    /// Returns the offsets as text, or nil if they are too long for a token.
     private func offsets(of frontier: Frontier) -> String? {
         guard partitions.count * 2 <= Self.offsetBytesMax else { return nil }
         let text: String = partitions.map { String(frontier[$0], radix: 36) }.joined(separator: "-")
         return text.utf8.count <= Self.offsetBytesMax ? text : nil
     }
 
-    /// Of the offsets that matter to the view.
+    /// Returns a hash of the offsets that matter to the view.
     private func hash(of frontier: Frontier) -> String {
         let own: Frontier = lineage.part(of: LogPosition(epoch: 0, frontier: frontier)).frontier
         // The sum does not depend on the order.
@@ -68,7 +68,7 @@ package struct ResumeTokens: Sendable {
         return "_" + String(sum, radix: 36)
     }
 
-    /// nil unless it is a token of this view.
+    /// Parses a token, or returns nil unless it is a token of this view.
     private func read(_ whole: String) -> Reading? {
         let token = String(whole.prefix { $0 != "~" })
         guard let end: String.Index = token.lastIndex(of: "."), signed(String(token[..<end])) == token else {
@@ -87,7 +87,7 @@ package struct ResumeTokens: Sendable {
         return .logPosition(lineage.part(of: position))
     }
 
-    /// With a sum that shows a token that is cut, or of another view. It is no secret.
+    /// Appends a checksum, which reveals a token that is truncated or of another view. The checksum is not a secret.
     private func signed(_ text: String) -> String {
         text + "." + String(FNV1a.hash64(text.utf8, from: identity), radix: 36)
     }

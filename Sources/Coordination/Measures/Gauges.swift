@@ -2,13 +2,15 @@ internal import Actors
 internal import Dataflow
 internal import Log
 
-/// Turns samples of counters into rates, on the node that drives the epochs. It is a value without I/O. Its times are in
-/// microseconds of the monotonic clock.
+/// Turns samples of the workers' counters into the rates and sizes of ``Measures``, on the node that drives the epochs.
+///
+/// ``Reports`` passes each sample to ``take(_:bytesRead:_:)``, and reads ``measures``. This type does no I/O, and keeps
+/// its history only in memory, so a new driver starts without one. Times are microseconds of the monotonic clock.
 struct Gauges {
     struct Sample {
         var time: Int64
         var placement: Placement
-        /// For each member. nil if it has not answered.
+        /// The facts of each member, with nil for a member that has not answered.
         var facts: [MemberFacts?]
         var ends: [TopicPartition: Int64]
         var epochs: EpochProgress
@@ -19,7 +21,7 @@ struct Gauges {
         var setAside: Set<RelationID>
     }
 
-    /// As of the last sample, and without ages.
+    /// The measurements as of the last sample, without the ages, which ``Reports`` adds when asked.
     private(set) var measures: Measures = Measures()
     private(set) var history: [RelationID: HistoryRecorder] = [:]
     private(set) var dependencies = RelationDependencies()
@@ -33,20 +35,21 @@ struct Gauges {
     private var wasReplaying: Bool = false
 
     private var facts: [MemberFacts] = []
-    /// Seconds of work, rows in, rows out, and bytes in.
+    /// The rates of each operator's four counters: seconds of work, rows in, rows out, and bytes in.
     private var operators: [OperatorID: Trend] = [:]
     private var workers: [Int: Trend] = [:]
-    /// Records that were appended, and those that are covered.
+    /// The rates of each partition's two counters: records appended, and records covered by epochs.
     private var partitions: [TopicPartition: Trend] = [:]
-    /// Of a table: records that were refused, and bytes. Of a sink: rows that were written; rows and seconds of its pace.
+    /// The rates of each relation. A table counts refused records and bytes. A sink counts written rows, and the rows
+    /// and seconds of its pace.
     private var relations: [RelationID: Trend] = [:]
     /// By how many rows a relation has grown, and shrunk.
     private var sizes: [RelationID: Trend] = [:]
-    /// When the ends of partitions were first seen, in microseconds since 1970. Older ones are thinned out.
+    /// When each end of a partition was first seen, in microseconds since 1970. Older entries are thinned out.
     private var marks: [TopicPartition: [(end: Int64, time: Int64)]] = [:]
 
     private static let marksMax: Int = 64
-    /// A backlog should be gone after so many seconds.
+    /// The capacity estimate assumes that a backlog should be gone within this many seconds.
     private static let catchUpTime: Double = 300
 
     mutating func follow(_ state: ControlState) {
@@ -159,7 +162,8 @@ struct Gauges {
             for partition in topic.partitions {
                 guard let own: Int64 = sample.ends[partition] ?? marks[partition]?.last?.end else { continue }
                 let reached: Int64 = max(sample.epochs.committed.frontier[partition], sample.epochs.restored[partition])
-                // What a new table finds in its topic has not come just now.
+                // The first sample only sets the baseline, so the records that a new table finds in its topic do not
+                // count as arrivals.
                 partitions[partition, default: Trend()].note(SIMD4(Double(own), Double(reached), 0, 0), at: sample.time)
                 Self.mark(own, in: &marks[partition, default: []])
                 let (rates, lag): (SIMD4<Double>?, Int64) = (partitions[partition]?.rates, max(0, own - reached))
@@ -203,7 +207,8 @@ struct Gauges {
     private static func mark(_ end: Int64, in marks: inout [(end: Int64, time: Int64)]) {
         guard end > marks.last?.end ?? .min else { return }
         if marks.count >= marksMax {
-            // The mark that goes is the one whose records get the smallest error, for their age. They seem older then.
+            // This removes the mark whose loss causes the smallest error relative to its records' age. Those records
+            // then seem older.
             let now: Int64 = WallClock.microseconds
             func error(_ place: Int) -> Double {
                 Double(marks[place].time - marks[place - 1].time) / Double(max(1, now - marks[place].time))
@@ -295,7 +300,7 @@ struct Gauges {
 
 /// How far a sink has written, and how fast.
 struct SinkReach {
-    /// nil before its first batch has arrived.
+    /// The input that the sink has written, or nil before its first batch has arrived.
     var frontier: Frontier?
     var rows: Int64
     var seconds: Double

@@ -1,7 +1,10 @@
 package import Actors
 package import Dataflow
 
-/// What is measured of the pipeline, at one moment. Rates are per second, and times in microseconds. nil is unknown.
+/// The measurements of the pipeline at one moment: each relation's rates, lag and memory, and the load of operators,
+/// workers and nodes. The driver computes them with ``Gauges``, and other nodes fetch them from the driver.
+///
+/// Rates are per second, and times are in microseconds. A value is nil if it is unknown.
 package struct Measures: Sendable, Hashable, Codable {
     /// The parts that are left out unless they are asked for, because they are large.
     package struct Wanted: Sendable, Hashable, Codable {
@@ -13,89 +16,94 @@ package struct Measures: Sendable, Hashable, Codable {
         }
     }
 
-    /// Of a table, a materialized view or a sink.
+    /// The measurements of one table, materialized view or sink.
     package struct Flow: Sendable, Hashable, Codable {
         package var rowsIn: Double?
         package var rowsOut: Double?
-        /// Of a table's records, or of a sink's rows.
+        /// The bytes per second of a table's records, or of a sink's rows.
         package var bytesIn: Double?
         package var refused: Double?
-        /// The records that wait in the log. For a sink, its changes.
+        /// How many records wait in the log. For a sink, this counts its unwritten changes.
         package var lag: Int64?
-        /// The CPUs that its operators keep busy. Shared ones count for each reader. In `memory`, they are divided.
+        /// How many CPUs the relation's operators keep busy. A shared operator counts fully for each reader here,
+        /// whereas `memory` divides it among them.
         package var busy: Double?
         package var memory: Int?
-        /// The most of it that lies on one node.
+        /// The relation's memory on the node that has the most of it.
         package var nodeMemory: Int?
-        /// The size of its files. nil unless some of its state has gone to disk.
+        /// The bytes of the relation's files, or nil unless some of its state has gone to disk.
         package var disk: Int?
         package var growth: Double?
         package var rows: Int?
-        /// How many more rows it has each second.
+        /// By how many rows the relation grows each second.
         package var rowGrowth: Double?
 
-        /// The age of the oldest record that it lacks, also if that still waits outside.
+        /// The age of the oldest record that the relation lacks, even if that record still waits in the source's
+        /// system.
         package var freshness: Int64?
-        /// The same for records in the log that no committed epoch covers.
+        /// The age of the oldest record in the log that no committed epoch covers.
         package var uncovered: Int64?
-        /// From the append to the answer: of the newest records, and the longest of the last seconds.
+        /// The time from the append of the newest records until they were visible. `slowest` is the longest such time
+        /// of the last seconds.
         package var latency: Int64?
         package var slowest: Int64?
-        /// Why it is not kept up to date, or no longer read.
+        /// Why the relation is not kept up to date, or no longer read.
         package var failure: String?
-        /// Whether it catches up beside the others. nil for no.
+        /// True if the relation is catching up in the background, and otherwise nil.
         package var isAside: Bool?
-        /// The violated expectation that holds it at an earlier epoch, or the relation whose dead letters hold it.
+        /// The violated expectation that holds the relation at an earlier epoch, or the relation whose dead letters
+        /// hold it.
         package var heldBy: RelationID?
         /// The number of a view's dead letters. nil for none.
         package var failedRows: Int?
 
-        /// Of a table: when its last record was noticed, in microseconds since 1970.
+        /// When a table's last record was noticed, in microseconds since 1970.
         package var lastRecord: Int64?
-        /// Of a table whose records come regularly: their rate over the whole history.
+        /// A table's average rate over the whole history, if its records come regularly.
         package var usualRate: Double?
-        /// Of a table: after so long without a record, it counts as silent.
+        /// After this long without a record, a table counts as silent.
         package var patience: Int64?
-        /// Of a table: for how long its source has not been read, or how far it is behind.
+        /// For how long a table's source has not been read, or how far the source is behind.
         package var outside: Int64?
         package var watermark: Int64?
         package var partitions: Int?
-        /// How many workers can read it. nil if all can, as for a topic of the log.
+        /// How many workers can read the table, or nil if all can, as for a topic of the log.
         package var readersMax: Int?
-        /// Of a sink: the rows per second that its target takes while it writes.
+        /// The rows per second that a sink's target takes while the sink writes.
         package var speed: Double?
 
         package init() {}
     }
 
+    /// The measurements of one operator.
     package struct Load: Sendable, Hashable, Codable {
         package enum Location: String, Sendable, Hashable, Codable {
             case main, aside
-            /// It is not installed now. The figures are its last ones.
+            /// The operator is not installed now, and the figures are its last ones.
             case gone
         }
 
         package var place: Location
-        /// In CPUs.
+        /// How many CPUs the operator keeps busy.
         package var busy: Double
         package var rowsIn: Double
         package var rowsOut: Double
         package var entries: Int
         package var bytes: Int
-        /// Of a projection: the column that takes longest.
+        /// The column of a projection that takes longest to compute.
         package var slowest: Int?
         package var hot: HotKey?
     }
 
     package struct Worker: Sendable, Hashable, Codable {
-        /// Its place in ``Measures/nodes``, and its number there.
+        /// The index of the worker's node in ``Measures/nodes``. `number` is the worker's number on that node.
         package var node: Int
         package var number: Int
         package var busy: Double
     }
 
     package struct Node: Sendable, Hashable, Codable {
-        /// nil for a node that never joins a cluster.
+        /// The node's name, or nil without a cluster.
         package var name: String?
         package var workers: Int
         package var answers: Bool
@@ -117,16 +125,18 @@ package struct Measures: Sendable, Hashable, Codable {
         package var kind: Kind
         package var column: String?
         package var since: Int64
-        /// Shares from 0 to 1. For a silence, the longest usual pause and this one, in seconds.
+        /// The usual and the observed share, from 0 to 1. For a silence, they are the longest usual pause and the
+        /// present pause, in seconds.
         package var usual: Double
         package var observed: Double
         package var message: String
     }
 
+    /// An estimate of how many nodes the pipeline needs, with the reason.
     package struct Capacity: Sendable, Hashable, Codable {
         /// The CPUs that the operators would take if they kept up.
         package var demand: Double
-        /// Of what views may use.
+        /// The share of the memory for views that is in use.
         package var memoryShare: Double
         package var nodesNeeded: Int
         package var reason: String
@@ -134,16 +144,16 @@ package struct Measures: Sendable, Hashable, Codable {
 
     package var flows: [RelationID: Flow] = [:]
     package var connectors: [RelationID: ConnectorStatus] = [:]
-    /// Those that work or keep something.
+    /// The operators that do work or keep state.
     package var operators: [OperatorID: Load] = [:]
-    /// By their numbers in the cluster.
+    /// The workers, indexed by their numbers in the cluster.
     package var workers: [Worker] = []
     package var nodes: [Node] = []
     package var anomalies: [Anomaly] = []
-    /// By table. nil unless operators were asked for.
+    /// The input that holds back each table's watermark. This is nil unless operators were asked for.
     package var laggards: [RelationID: Straggler]?
     package var history: [RelationID: History] = [:]
-    /// nil from an earlier build.
+    /// The calls of recorded functions. This is nil from an earlier build.
     package var calls: [Calls]?
     package var skew: Skew?
     package var capacity: Capacity?
@@ -167,7 +177,7 @@ package struct Measures: Sendable, Hashable, Codable {
 extension MemberFacts {
     /// What a node may keep, in bytes.
     package struct Budget: Sendable, Hashable, Codable {
-        /// In memory.
+        /// The limit for the memory of views.
         package var views: Int
         package var backlogsInMemory: Int?
         package var backlogsOnDisk: Int?
@@ -205,7 +215,7 @@ package struct History: Sendable, Hashable, Codable {
 
     package var count: Int { values.count / Self.width }
 
-    /// The oldest is the first.
+    /// The point with this index. The oldest point has the index 0.
     package subscript(place: Int) -> Point {
         func value(_ field: Int) -> Double? {
             let value: Double = values[place * Self.width + field]
@@ -217,9 +227,9 @@ package struct History: Sendable, Hashable, Codable {
     }
 }
 
-/// Figures for sentences.
+/// Formats numbers, times and sizes for messages.
 package enum Figure {
-    /// With three digits at most before it is whole.
+    /// Rounds a number for reading: to a whole number from 100, to one decimal from 1, and to two decimals below that.
     package static func number(_ value: Double) -> String {
         guard value.magnitude < 1e15 else { return "very many" }
         let scale: Double = value.magnitude >= 100 ? 1 : value.magnitude >= 1 ? 10 : 100

@@ -6,16 +6,17 @@ internal import Log
 internal import Logging
 internal import Synchronization
 
-/// What the node remembers between two looks at the ages of records.
+/// What ``Reports`` remembers between two measurements of how far relations are behind.
 struct AgeMemory {
     struct Location: Hashable {
         let partition: TopicPartition
         let offset: Int64
     }
 
-    /// The append times that the last look had to read from the log.
+    /// The append times that the last measurement needed, so that they are not read from the log again.
     var times: [Location: Int64] = [:]
-    /// For each table with a source: when that was last seen at work, and since when it has not been. Of the monotonic clock.
+    /// For each table with a source, when the source last worked and since when it has been down, on the monotonic
+    /// clock.
     var sources: [RelationID: (worked: Int64, failed: Int64?)] = [:]
     /// How many calls of the log are under way.
     var calls: Int = 0
@@ -25,11 +26,14 @@ struct AgeMemory {
 
 /// Samples the pipeline, and tells how far behind its relations are.
 extension Reports {
-    /// Between two samples lies so many times what the last one has computed, within these bounds in microseconds.
+    /// The pause between two samples is `sampleShare` times the CPU time of the last sample, within the bounds of
+    /// `samplePause`, in microseconds.
     private static let (sampleShare, samplePause): (Int64, ClosedRange<Int64>) = (100, 1_000_000...60_000_000)
-    /// The same once nothing has happened for so long that all rates are 0. There is no bound then.
+    /// Replaces `sampleShare` once the pipeline has been idle for so long that all rates are 0. The pause then has no
+    /// upper bound.
     private static let idleShare: Int64 = 4_000
-    /// Fetching the counters costs too. So there are at least so many microseconds for each operator on each node.
+    /// The least pause between samples for each operator on each node, in microseconds, because fetching the counters
+    /// costs time too.
     private static let operatorPause: Int64 = 5_000
     /// An answer must not wait for a log that stands still, and calls must not pile up at it.
     private static let logTimeout: Duration = .milliseconds(500)
@@ -46,7 +50,7 @@ extension Reports {
     func sampleIfDue(_ own: inout Sampling) async -> Wake {
         let next: Wake = .after(.microseconds(Self.samplePause.lowerBound))
         guard generation.leads, let part: Part = generation.part else {
-            // Between two generations it keeps what it has. Once another node drives, that is out of date.
+            // The gauges are kept between two generations, but are out of date once another node drives.
             if generation.part != nil, gauges.time != nil { gauges = Gauges() }
             return next
         }
@@ -66,7 +70,7 @@ extension Reports {
         return next
     }
 
-    /// Returns how many microseconds it has computed.
+    /// Takes one sample, and returns how many microseconds of CPU time its evaluation took.
     private func sample(_ part: Part) async -> Int64 {
         let (connectors, paces) = (await connectorsByID(), await sinks.reaches())
         noteSources(connectors)
@@ -89,7 +93,8 @@ extension Reports {
         return work
     }
 
-    /// From the node that drives the epochs. If that cannot be reached, only what this node can find out.
+    /// Returns the measurements of the node that drives the epochs. If the driver cannot be reached, this returns only
+    /// what this node can find out.
     func driversMeasures(_ wanted: Measures.Wanted) async -> Measures {
         guard let cluster = context.cluster, let driver = membership.gate?.driver, !generation.leads else {
             return await measures(wanted)
@@ -152,7 +157,7 @@ extension Reports {
         }
     }
 
-    /// Notes which sources are not read. One that begins again is still down, until it works.
+    /// Notes which sources are down. A source that is restarting still counts as down until it works.
     private func noteSources(_ statuses: [RelationID: ConnectorStatus]) {
         var sources: [RelationID: (worked: Int64, failed: Int64?)] = [:]
         for topic in state.orderedTopics {
@@ -258,8 +263,8 @@ extension Reports {
         }
     }
 
-    /// When these records were appended. The last epochs know most of them. Those of the log are read, and for the others
-    /// it counts when a sample first saw them.
+    /// Returns when these records were appended. Most times are known from the last epochs. Other stored records are
+    /// read from the log, and for the rest the time counts at which a sample first saw them.
     private func appendTimes(of places: [(AgeMemory.Location, ControlState.Topic)]) async -> [AgeMemory.Location: Int64]
     {
         var times: [AgeMemory.Location: Int64] = [:]
@@ -316,7 +321,7 @@ extension Reports {
         return ends
     }
 
-    /// nil if the log takes too long. These calls say nothing about its health.
+    /// Calls the log, and returns nil if that takes too long. The call bypasses `LogHealth`.
     @discardableResult
     private func askLog<Value: Sendable>(_ call: @escaping @NodeActor (any EventLog) async -> Value) async -> Value? {
         guard ageMemory.calls < Self.callsMax else { return nil }
@@ -335,7 +340,7 @@ extension Reports {
 }
 
 extension WorkerGroup {
-    /// In the order of the members. nil for one that does not answer.
+    /// Returns a sample from each member, in order, with nil for a member that does not answer.
     fileprivate func samples() async -> [MemberFacts?] {
         await withTaskGroup(of: (Int, MemberFacts?).self) { group in
             for (place, member) in members.enumerated() {
@@ -356,7 +361,7 @@ private final class Answer<Value: Sendable>: Sendable {
 }
 
 extension NodeRuntime {
-    /// What is measured of the pipeline.
+    /// Returns the measurements of the pipeline.
     package func measures(_ wanted: Measures.Wanted = Measures.Wanted()) async -> Measures {
         await reports.driversMeasures(wanted)
     }

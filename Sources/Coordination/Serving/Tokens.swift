@@ -14,7 +14,7 @@ internal import Synchronization
 /// A token can also spell out the offset of each partition. A node gives that form if the request asks for it, or if no
 /// epoch covers all writes of the request within the timeout.
 extension Frontier {
-    /// What waits for an epoch.
+    /// Creates a frontier that is covered once the given epoch is committed.
     package init(epoch: Epoch) {
         self.init()
         self[SystemTopic.epochs] = epoch.rawValue
@@ -37,7 +37,7 @@ extension Frontier {
         }
     }
 
-    /// The token of a frontier that names one point, or nothing.
+    /// The fixed-size token of a frontier that names at most one point, or nil for other frontiers.
     fileprivate var shortToken: String? {
         guard count <= 1 else { return nil }
         guard let (partition, end) = offsets.first else { return Self.token(of: 0) }
@@ -47,7 +47,7 @@ extension Frontier {
 
     fileprivate static func token(of epoch: Epoch) -> String { "e" + Hex.padded(epoch.rawValue, digits: 16) }
 
-    /// `partition` has its topic's tag.
+    /// Returns the token of an append. The topic of `partition` must be a tag, not a name.
     static func token(of partition: TopicPartition, end: Int64) -> String {
         "a" + partition.topic.dropFirst() + Hex.padded(Int64(partition.partition), digits: 4)
             + Hex.padded(end, digits: 16)
@@ -55,12 +55,12 @@ extension Frontier {
 }
 
 extension LogPosition {
-    /// The frontier together with the epoch. It covers what a token of this moment, or of an earlier one, asks for.
+    /// The frontier together with the epoch. It covers the tokens of this position and of all earlier positions.
     var reach: Frontier { frontier.merging(Frontier(epoch: epoch)) }
 }
 
 extension Serving {
-    /// The same as `moment.reach.covers`.
+    /// The same as `logPosition.reach.covers(wanted)`, without building the merged frontier.
     func covers(_ wanted: Frontier) -> Bool {
         if wanted.isEmpty { return true }
         var offsets: Frontier = wanted
@@ -70,7 +70,7 @@ extension Serving {
 }
 
 extension ControlState.Topic {
-    /// Stands for the topic in tokens. A later topic of the same name has another one.
+    /// The name of the topic in tokens. A later topic with the same name gets another tag.
     var tag: String {
         let hash: UInt64 = FNV1a.hash64(
             frontierName.utf8, from: FNV1a.offsetBasis ^ UInt64(truncatingIfNeeded: createdVersion) << 8)
@@ -96,7 +96,7 @@ extension Served {
         return known
     }
 
-    /// By its tag, or by its name in frontiers.
+    /// Finds a topic by its tag, or by its name in frontiers.
     private func topic(_ name: String) -> ControlState.Topic? {
         let state: ControlState = control.state
         guard name.hasPrefix("#") else { return state.topic(inFrontiers: name) }
@@ -106,7 +106,7 @@ extension Served {
         return tagged.names[name].flatMap { state.topics[$0] }.flatMap { $0.tag == name ? $0 : nil }
     }
 
-    /// The same offsets for the topics' tags, or else the epoch that covers them.
+    /// Returns the newest epoch if it covers `frontier`, and otherwise the same offsets under the topics' tags.
     fileprivate func lasting(_ frontier: Frontier, isOneAppend: Bool) -> Frontier {
         let known: Frontier = relevant(frontier)
         if let serving, serving.frontier.covers(known) { return Frontier(epoch: serving.epoch) }
@@ -127,8 +127,8 @@ extension Served {
 }
 
 extension NodeRuntime {
-    /// What a session keeps of records that its queries must see. It asks for nothing once their topic is gone, even if
-    /// another one gets its name.
+    /// Converts a frontier into the form in which a session remembers the records that its queries must see. The result
+    /// waits for nothing once the records' topic is deleted, even if a new topic gets the same name.
     package func lasting(_ frontier: Frontier, isOneAppend: Bool) -> Frontier {
         served.lasting(frontier, isOneAppend: isOneAppend)
     }
