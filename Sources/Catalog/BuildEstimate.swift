@@ -1,4 +1,5 @@
-/// What it takes to build a new version of a relation.
+/// An estimate of the work that building a new version of a relation takes: which operators keep their state, which
+/// must be built, and what they are built from.
 package struct BuildEstimate: Sendable {
     /// Operators with state that it shares with relations that are there, or whose state its own operators take.
     package var kept: [GraphNode] = []
@@ -49,7 +50,7 @@ extension CatalogState {
         return found.reversed()
     }
 
-    /// The same if no operator of a view takes the state of a former one.
+    /// Returns the estimate for the case that no operator of a view takes over the state of a previous one.
     package func estimate(ofBuilding deployment: Deployment) -> BuildEstimate {
         let (relation, own): (Relation, [GraphNode]) = (deployment.relation, deployment.graph.nodes)
         var estimate = BuildEstimate()

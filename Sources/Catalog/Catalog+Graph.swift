@@ -77,7 +77,7 @@ extension CatalogState {
     /// The relations that read this one directly.
     package func readers(of id: RelationID) -> [RelationID] { relations.all(with: .reads(id)).map(\.id) }
 
-    /// These relations and everything that reads them, directly or indirectly.
+    /// Returns the given relations and everything that reads them, directly or indirectly.
     package func dependents(of ids: Set<RelationID>) -> Set<RelationID> {
         var found: Set<RelationID> = ids
         var open: [RelationID] = Array(ids)
@@ -116,12 +116,12 @@ extension CatalogState {
         return own.filter { unused.contains($0.id) }
     }
 
-    /// These nodes and all that feed them.
+    /// Returns the given nodes and all nodes that feed them.
     package func nodes(upTo wanted: Set<OperatorID>) -> [GraphNode] {
         nodes(reachedFrom: wanted) { graph[$0]?.inputs ?? [] }
     }
 
-    /// These nodes and all that they feed.
+    /// Returns the given nodes and all nodes that they feed.
     package func nodes(from sources: Set<OperatorID>) -> [GraphNode] {
         nodes(reachedFrom: sources) { graph.all(with: .reads($0)).map(\.id) }
     }

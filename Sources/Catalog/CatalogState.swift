@@ -1,7 +1,11 @@
-/// All relations and their names: the result of all changes, in order.
+/// The catalog: all relations with their names, the schemas, the connections, the releases and the deployed operators.
 ///
-/// The control log's fold keeps it. Names are unique over all kinds. A copy shares
-/// all that it does not change, so a change costs little in a large catalog.
+/// The catalog is the result of applying the changes in the control log in order, so nodes that have read the same
+/// changes have the same catalog. The SQL compiler binds statements against a copy of it. Such a copy shares everything
+/// that it does not change, so a change costs little even in a large catalog.
+///
+/// Names are unique over all kinds of relation. A name is only bound to a ``RelationID``, and plans refer to the id.
+/// Operator ids are never reused, not even after a drop.
 package struct CatalogState: Sendable {
     /// Tables, views and sinks that may be there together. More are refused when they are created.
     package static let relationsMax = 100_000
@@ -20,7 +24,8 @@ package struct CatalogState: Sendable {
     ]
     /// The connections, by name.
     package private(set) var connections: [String: Connection] = [:]
-    /// By topic, the amendments of its last table, which was dropped. The next table over it gets them.
+    /// For each topic whose last table was dropped, the amendments of that table. The next table over the topic gets
+    /// them.
     package private(set) var leftAmendments: [String: [Amendment]] = [:]
     /// Topics of the log that are being deleted. No new relation can use them until they are gone.
     package private(set) var deletedTopics: Set<String> = []
@@ -349,7 +354,7 @@ extension CatalogState: Codable {
 package indirect enum CatalogOperation: Hashable, Sendable, Codable {
     /// It may read what earlier steps have created.
     case create(Deployment)
-    /// Dependents first.
+    /// Drops relations. Dependents are listed before what they depend on.
     case drop([RelationID])
     /// Gives the relation another name. `statement` is its CREATE statement with that name.
     case bind(RelationID, name: String, statement: String)
@@ -369,7 +374,7 @@ package indirect enum CatalogOperation: Hashable, Sendable, Codable {
     case move(RelationID, schema: String, name: String, statement: String)
     /// Creates the schema, or changes the one that has its name.
     case setSchema(Namespace)
-    /// It must be empty.
+    /// Drops a schema, which must be empty.
     case dropSchema(String)
     /// Creates or changes the connection with this name. nil drops it.
     case connection(String, Connection?)

@@ -1,4 +1,5 @@
-/// The catalog, whole or as one client sees it.
+/// Gives access to the catalog, either the whole one or the catalog as one client sees it. Code that names relations in
+/// messages takes this protocol, so that the conforming type decides what each relation is called.
 package protocol CatalogView: Sendable {
     var state: CatalogState { get }
     /// What to call a relation in a message.

@@ -1,4 +1,4 @@
-/// What a table's definition says about its rows. ``TableRule`` says which writes must respect it.
+/// A constraint that a table's definition states about its rows. ``TableRule`` says which writes must respect it.
 package struct Constraint: Hashable, Sendable, Codable {
     package enum Kind: String, Hashable, Sendable, Codable {
         case primaryKey = "PRIMARY KEY"

@@ -1,4 +1,4 @@
-/// Names that the node makes from others, such as `orders_id_seq`.
+/// Builds the names that are derived from other names, such as `orders_id_seq` for the sequence of a column.
 package enum DerivedName {
     /// The most bytes of an identifier, as in PostgreSQL.
     package static let bytesMax: Int = 63

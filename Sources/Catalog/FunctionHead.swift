@@ -22,7 +22,7 @@ package struct FunctionHead: Hashable, Sendable, Codable {
     /// Whether its result has columns with names of their own.
     package var returnsRow: Bool = false
     package var isStrict: Bool = false
-    /// As it was declared: `immutable`, `stable` or `volatile`. It changes nothing.
+    /// The volatility as it was declared: `immutable`, `stable` or `volatile`. It has no effect.
     package var volatility: String = "volatile"
     /// The text of its body.
     package var source: String = ""

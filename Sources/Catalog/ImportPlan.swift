@@ -1,5 +1,6 @@
-/// Where the operators of a new view or version get the rows that have passed before they were there: from the state of the
-/// operators that they share where that has all of them, and else from the log.
+/// Decides where the operators of a new view or version get the rows that arrived before these operators existed. They
+/// get them from the state of the operators that they share with other relations, if that state has all the rows.
+/// Otherwise they read the log again.
 package struct ImportPlan: Sendable {
     /// Gives all rows that have passed a place of the graph, and then their changes.
     package struct StateImport: Hashable, Sendable, Codable {
@@ -30,7 +31,7 @@ package struct ImportPlan: Sendable {
     package private(set) var fallible: Set<OperatorID> = []
 
     private let catalog: CatalogState
-    /// Of the nodes that feed the new ones: the first view that has their rows.
+    /// For the nodes that feed the new nodes, the first view that has their rows.
     private var views: [OperatorID: RelationID] = [:]
     /// See ``CatalogState/joinInputs(lentTo:)``.
     private var lent: [StateImport] = []

@@ -3,7 +3,7 @@
 /// The type that has the property gets smaller, and so does the code that copies it. Its encoded form stays the same.
 @propertyWrapper @usableFromInline
 package struct Indirect<Value> {
-    /// It has one element.
+    /// An array with exactly one element, which is the wrapped value.
     @usableFromInline var storage: [Value]
 
     package init(wrappedValue: Value) { storage = [wrappedValue] }

@@ -1,11 +1,12 @@
-/// What the control log keeps of a job. All kinds share one list and its numbers, which `SHOW RELEASES` shows.
+/// The record of one job, such as a release, an erasure or a replay, as the control log stores it. Jobs of all kinds
+/// share one list and one sequence of numbers, which `SHOW RELEASES` shows.
 package indirect enum JobRecord: Hashable, Sendable {
     case release(Release)
     case erasure(ErasureRecord)
     case replay(ReplayRecord)
     case feature(FeatureRecord)
 
-    /// What all kinds have.
+    /// The fields that jobs of all kinds have.
     package struct Head: Hashable, Sendable {
         package var number: Int
         /// The first words of its statement.
@@ -125,7 +126,7 @@ package struct ReplayRecord: Hashable, Sendable {
 /// The record of a job by which releases before 0.7.0 gave a table a primary key. Only they can read its progress.
 package struct FeatureRecord: Hashable, Sendable {
     package enum State: Hashable, Sendable, Codable {
-        /// `progress` is JSON.
+        /// The job is running. `progress` is JSON.
         case running(progress: String, isCancelled: Bool)
         case done
         /// The note has the message.

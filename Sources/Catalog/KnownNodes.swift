@@ -1,7 +1,9 @@
-/// Deployed nodes whose rows replaying tables gives, since no view's rows flow into them, by what they do: a new relation reads an equal one
-/// instead of making it again, if that keeps state or stands on one that does.
+/// An index of the deployed operators by what they compute, so that a new relation can share an equal operator instead
+/// of building a second one.
 ///
-/// Linear operators over tables cost less than the bookkeeping would.
+/// The index has the operators whose rows a replay of the tables reproduces, which means that no view's rows flow into
+/// them. An operator is shared only if it keeps state or reads one that does. Sharing stateless operators over tables
+/// would cost more in bookkeeping than running them twice.
 package struct KnownNodes: Sendable {
     package struct Key: Hashable, Sendable {
         package var kind: OperatorKind

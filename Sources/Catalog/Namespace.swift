@@ -1,4 +1,4 @@
-/// A schema of SQL: a group of relations whose names differ.
+/// An SQL schema: a group of relations whose names are unique within the group.
 package struct Namespace: Hashable, Sendable, Codable {
     /// It is there from the beginning.
     package static let standard: String = "public"
@@ -9,7 +9,7 @@ package struct Namespace: Hashable, Sendable, Codable {
     package var name: String
     /// It stays through a rename, and is never used again. The first `public` has 0.
     package var number: Int
-    /// nil stands for `admin`.
+    /// The role that owns the schema. nil stands for `admin`.
     package var owner: String?
     package var comment: String?
 
@@ -17,7 +17,7 @@ package struct Namespace: Hashable, Sendable, Codable {
         (self.name, self.number, self.owner) = (name, number, owner)
     }
 
-    /// What grants know it by.
+    /// The id by which grants refer to the schema.
     package var id: String { "schema \(number)" }
 
     /// The name of a relation in all places that take one text: `orders` in `public`, and else `sales.orders`.

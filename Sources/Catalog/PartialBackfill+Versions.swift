@@ -25,7 +25,7 @@ extension PartialBackfill {
 }
 
 extension OperatorKind {
-    /// The same without the relations that it names.
+    /// The operator without the ids of the relations that it names.
     fileprivate var withoutIDs: OperatorKind {
         switch self {
         case .source: return .source(table: "")

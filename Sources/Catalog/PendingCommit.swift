@@ -1,4 +1,5 @@
-/// A transaction that has changed the catalog, and whose rows may not be in their topics yet. A journal has them.
+/// A transaction that has changed the catalog, and whose rows may not have reached their topics yet. Until they have,
+/// the rows are in a journal.
 package struct PendingCommit: Hashable, Sendable, Codable {
     package var id: Int64
     /// For each topic, where its records are in the journal.

@@ -1,7 +1,8 @@
-/// What makes a table the answers of a function that is not pure. See `docs/decisions/0094-recorded-functions.md`.
+/// Marks a table as the store of the answers of a recorded function, which is a function that is not pure. See
+/// `docs/decisions/0094-recorded-functions.md`.
 ///
-/// The table has the function's name. Its columns are the parameters, and then ``ownColumns``. Its key is the parameters
-/// and the version.
+/// The table has the function's name. Its columns are the function's parameters, followed by ``ownColumns``. Its key
+/// consists of the parameters and the version.
 package struct RecordedFunction: Hashable, Sendable, Codable {
     package static let ownColumns: [String] = ["result", "error", "asked_at", "version"]
     /// The error of a row that waits for an answer. Its message is the question.

@@ -36,7 +36,7 @@ package struct Relation: Hashable, Sendable {
     var ownID: RelationID?
     /// With its schema, unless that is `public`: see ``Namespace/fullName(_:in:)``.
     package private(set) var name: String
-    /// nil for `public`.
+    /// The relation's schema, or nil for `public`.
     var namespace: String?
     /// The name that it was created with. nil if it was never renamed.
     var formerName: String?
@@ -131,7 +131,7 @@ package struct Relation: Hashable, Sendable {
         }
     }
 
-    /// The same as ``cut``, but nil for an upsert table: it keeps its rows when their records go.
+    /// Like ``cut``, but nil for an upsert table, which keeps its rows when their records are deleted.
     package var lostRows: TrimPoint? {
         schema?.primaryKey.isEmpty == true ? cut : nil
     }

@@ -9,7 +9,7 @@ package struct Release: Hashable, Sendable, Codable {
         case blocked
         case switched
         case rolledBack = "rolled back"
-        /// It has never served.
+        /// The release was discarded without ever having served.
         case discarded
     }
 

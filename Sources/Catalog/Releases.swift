@@ -1,4 +1,5 @@
-/// What the catalog knows of releases and other jobs.
+/// The part of the catalog that records releases and other jobs, and the pipeline files that were released. Beyond
+/// `Release.keptMax` jobs, old ones are forgotten.
 package struct Releases: Hashable, Sendable {
     /// The newest last.
     package private(set) var jobs: [JobRecord] = [] { didSet { all = jobs.compactMap(\.release) } }

@@ -41,9 +41,9 @@ package struct Restriction: Hashable, Sendable {
     package var login: String = ""
     package var roles: Set<String> = []
     package var settings: [String: String]?
-    /// nil for all columns.
+    /// The columns that the client may use, or nil for all columns.
     package var columns: Set<String>?
-    /// nil for all rows.
+    /// The rows that the client may use, or nil for all rows.
     package var rows: Rows?
 
     package init(user: String, columns: Set<String>?, rows: Rows?) {

@@ -10,7 +10,7 @@ package struct SinkHistory: Hashable, Sendable, Codable {
     /// What was written of this input and earlier ones no longer counts: the sink has begun anew. nil if it never has.
     package var forgetsUpTo: Int64?
 
-    /// So many of the newest inputs are kept. The driver adds the older ones that the sink's last batch names.
+    /// How many of the newest inputs are kept. The driver adds the older inputs that the sink's last batch names.
     package static let inputsMax = 8
 }
 
@@ -18,7 +18,7 @@ package struct SinkHistory: Hashable, Sendable, Codable {
 package struct SinkInput: Hashable, Sendable, Codable {
     /// The place of the sink's relation in the order of creation.
     package var sequence: Int64
-    /// In topological order, so the sink's own node is the last. Those of tables are not among them.
+    /// The nodes in topological order, so the sink's own node is the last. The nodes of tables are left out.
     package var nodes: [GraphNode]
     /// The versions of tables that it has read, so that these can be dropped. nil if the sink does without them.
     package var tables: [Table]?
@@ -52,7 +52,7 @@ extension CatalogState {
         return state
     }
 
-    /// These nodes and all that feed them, in order, without those of tables.
+    /// Returns the given nodes and all that feed them, in order. The nodes of tables are left out.
     package func feeders(of wanted: Set<OperatorID>) -> [GraphNode] {
         nodes(upTo: wanted).filter { self[$0.owner]?.schema == nil }
     }

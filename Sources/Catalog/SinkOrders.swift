@@ -1,4 +1,4 @@
-/// What operators have told a sink or a source.
+/// The commands that administrators have given to a sink or a source, as the catalog stores them.
 package struct SinkOrders: Hashable, Sendable, Codable {
     /// It writes nothing, and its changes wait.
     package var isPaused: Bool = false

@@ -14,7 +14,7 @@ package struct SortedMap<Key: Comparable & Sendable, Value: Sendable>: Sendable 
 
     private static var pageMax: Int { 128 }
 
-    /// None is empty.
+    /// The pages with the entries. No page is empty.
     private var pages: [Page] = []
     private var list: List?
     package private(set) var count: Int = 0

@@ -1,4 +1,5 @@
-/// A relation as control records and snapshots have it. It has four kinds, and further fields tell the others.
+/// A ``Relation`` in the form in which control records and snapshots store it. The stored form has only four kinds of
+/// relation, and further fields distinguish the other kinds.
 private struct StoredRelation: Codable {
     enum Kind: Codable {
         case table(TableSchema)

@@ -15,7 +15,7 @@ package struct ViewStart: Hashable, Sendable, Codable {
     /// A version's query after it was bound and optimised. Its text would not do, because the views and functions that the
     /// text names may have been replaced since.
     package struct Logic: Hashable, Sendable, Codable {
-        /// It is only shown.
+        /// The statement's text, which is kept only for display.
         package var statement: String
         /// The names of the query's columns.
         package var columns: [String]

@@ -9,7 +9,7 @@ extension PostgresType {
         return type.oid == oid ? type.name : name
     }
 
-    /// As `format_type` gives it. nil for a type that we do not have.
+    /// Returns the name of a type as `format_type` gives it, or nil for a type that Dataprism does not have.
     package static func title(oid: UInt32, typmod: Int?) -> String? {
         guard oid != 0, let found: PostgresType = all.first(where: { $0.oid == oid || $0.arrayOID == oid }) else {
             return nil

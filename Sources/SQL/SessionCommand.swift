@@ -5,12 +5,12 @@ package enum SessionCommand: Sendable {
     case transaction(TransactionCommand)
     /// All of its work is in ``ParsedStatement/transfer``.
     case transfer
-    /// nil means the default.
+    /// `SET`. A value of nil means the default.
     case set(name: String, String?, isLocal: Bool)
-    /// nil means all.
+    /// `RESET`. A name of nil means all settings.
     case reset(name: String?)
     case discardAll
-    /// nil means all.
+    /// `UNLISTEN`. nil means all channels.
     case unlisten(String?)
     case discardTemporary
     /// It concerns what a session never has here.
@@ -18,6 +18,6 @@ package enum SessionCommand: Sendable {
     /// The statement's text, with `$1` and so on for its arguments.
     case prepare(name: String, text: String, types: [ColumnSchema])
     case execute(name: String, [ExpressionSyntax])
-    /// nil means all.
+    /// `DEALLOCATE`. A name of nil means all prepared statements.
     case deallocate(name: String?)
 }

@@ -4,7 +4,7 @@ package enum Transfer: Sendable {
     case declare(String, CursorOptions)
     /// With `isMove`, only the number of rows is sent.
     case fetch(String, FetchDirection, isMove: Bool)
-    /// nil closes all cursors.
+    /// `CLOSE`. nil closes all cursors.
     case close(String?)
     case copyIn(NameSyntax, columns: [String], CopyOptions)
     case copyOut(CopyOptions)

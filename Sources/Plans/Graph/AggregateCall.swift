@@ -40,8 +40,8 @@ package struct AggregateCall: Hashable, Sendable, Codable {
         case lastValue = "last_value"
         /// The number of different integers, which are cells of a sketch. It takes no row back.
         case sketchCells = "sketch cells"
-        /// Those of plug-ins, which ``AggregateCall/key`` names. The first gets all rows of a group, and the second keeps a
-        /// state.
+        /// The aggregates of plug-ins, which ``AggregateCall/key`` names. `plugin` gets all rows of a group, while
+        /// `accumulator` keeps a state.
         case plugin, accumulator
 
         /// The functions whose raw values are their names in SQL.

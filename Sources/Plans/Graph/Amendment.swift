@@ -16,9 +16,11 @@ package struct Amendment: Hashable, Sendable, Codable {
     /// The amendment's number within its table, counted from 1.
     package var number: Int
     package var kind: Kind
-    /// These records give no row, and are no open dead letters. After a `truncate`, they are not read at all.
+    /// The records that give no row and do not count as open dead letters. After a `truncate`, they are not read at
+    /// all.
     package var void: OffsetSet
-    /// These count at any event time, unless they are void. A replacement counts only if it is among them.
+    /// The records that count whatever their event time is, unless they are void. A replacement record counts only if
+    /// it is listed here.
     package var admitted: OffsetSet
     /// No admitted record has an earlier event time. The watermark waits there until the last one is read.
     package var earliest: Int64?
@@ -33,7 +35,7 @@ package struct Amendment: Hashable, Sendable, Codable {
 
     /// All amendments of a table may have so many ranges of offsets. While they cannot be merged, there may be so many.
     package static let (rangesMax, countMax): (Int, Int) = (250_000, 1_000)
-    /// So many of the newest are never merged, so that they can be undone.
+    /// How many of the newest amendments are never merged, so that they can be undone.
     package static let separateMax: Int = 100
 
     package var isMerged: Bool { count ?? 1 > 1 }

@@ -27,7 +27,7 @@ extension OperatorKind {
         package struct Panes: Hashable, Sendable, Codable {
             /// A timestamp column of the input.
             package var time: Int
-            /// Microseconds.
+            /// The step in microseconds.
             package var step: Int64
             package var combine: Combine
 
@@ -100,7 +100,8 @@ extension OperatorKind {
         package var calls: [OverCall]
         /// The expiry of a column of the partition key. When it passes, the whole partition is deleted.
         package var expiry: Expiry?
-        /// Of the first sort key, if the calls have a ``reach``. Rows go that no change can need.
+        /// The expiry of the first sort key, if the calls have a ``reach``. Rows that no change can need any more are
+        /// deleted.
         package var rowExpiry: Expiry?
 
         package var anyExpiry: Expiry? { expiry ?? rowExpiry }
@@ -172,7 +173,7 @@ package struct OverCall: Hashable, Sendable, Codable {
     }
 
     package var function: Function
-    /// Input columns.
+    /// The input columns that are the call's arguments.
     package var arguments: [Int]
     package var frame: WindowFrame
     package var type: DataType

@@ -1,4 +1,5 @@
-/// What a new version of a view or a sink must heed when its operators take the state of their equivalents.
+/// The conditions that a new version of a view or a sink must respect when its operators take over the state of their
+/// equivalents in the previous version.
 package struct EquivalenceTerms: Hashable, Sendable, Codable {
     /// An operator that keeps whole rows of a table, and whose equivalent keeps them with other columns.
     package struct Reshaping: Hashable, Sendable, Codable {

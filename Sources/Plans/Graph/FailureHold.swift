@@ -2,9 +2,9 @@
 ///
 /// They are those of the relation itself, and of the materialized views that it reads. See `docs/decisions/0117-failed-rows.md`.
 package enum FailureHold: String, Hashable, Sendable, Codable {
-    /// Only the dead letters of aggregates that overflow, and of window calls.
+    /// Only the dead letters of aggregates that overflow, and of window calls, hold the relation.
     case results
-    /// All dead letters.
+    /// Every dead letter holds the relation.
     case all
 }
 
@@ -14,7 +14,7 @@ extension [FailureHold?] {
 }
 
 extension OperatorKind {
-    /// Of a view or a sink. nil if no dead letter holds it as a whole.
+    /// Which dead letters hold a view or a sink as a whole, or nil if none do.
     package var failureHold: FailureHold? {
         switch self {
         case .view(let view): view.failureHold

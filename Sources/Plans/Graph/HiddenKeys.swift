@@ -1,4 +1,5 @@
-/// Some keys of a table, such as those whose committed rows a query does not see.
+/// A set of keys of one table, such as the keys whose committed rows a query must not see because its own transaction
+/// has replaced them.
 package struct HiddenKeys: Hashable, Sendable, Codable {
     package let columns: [Int]
     /// The keys, encoded by ``DeltaCodec``.

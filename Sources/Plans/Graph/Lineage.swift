@@ -48,7 +48,8 @@ package struct Lineage: Hashable, Sendable, Codable {
         package var fields: Fields
         /// For each column of the table, its value over ``columns``.
         package var values: [Expression]
-        /// By partition, the offset at which it ends. nil until the driver has looked.
+        /// For each partition, the offset at which this schema version ends. It is nil until the driver has looked the
+        /// offsets up.
         package var ends: [Int: Int64]?
         /// Whether the unknown fields of its records are counted, also under older reading rules. nil for no.
         package var countsFields: Bool?
@@ -65,7 +66,7 @@ package struct Lineage: Hashable, Sendable, Codable {
 package struct ColumnChanges: Sendable {
     /// For each column, the old one that it comes from. nil for one that is added.
     package var origins: [Int?]
-    /// By column, its value in the rows that are there, over the old columns.
+    /// For each listed column, its value in the existing rows, as an expression over the old columns.
     package var values: [Int: Expression] = [:]
 
     package init(origins: [Int?]) { self.origins = origins }

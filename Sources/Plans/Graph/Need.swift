@@ -1,8 +1,9 @@
-/// What operators read of a column's values. Whoever makes the rows may leave out the rest, or not.
+/// Describes which parts of a column's values the operators read: nothing, certain parts of a jsonb value, or the whole
+/// value. The code that produces the rows may leave out the parts that are not needed, but it does not have to.
 package indirect enum Need: Hashable, Sendable {
     case nothing
-    /// Of jsonb: what kind of value it is, all of a scalar, these members of an object, and this of an array's elements.
-    /// Of other types: all.
+    /// For jsonb, the operators read the kind of the value, all of a scalar, the given `members` of an object, and what
+    /// `elements` says of an array's elements. For other types, they read the whole value.
     case parts(members: [[UInt8]: Need], elements: Need)
     case whole
 

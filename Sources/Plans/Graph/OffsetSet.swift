@@ -1,6 +1,7 @@
-/// Some records of a topic, by partition and offset. Records that follow each other cost as much as one.
+/// A set of records of one topic, identified by partition and offset. A run of consecutive records takes as little
+/// space as a single record.
 package struct OffsetSet: Hashable, Sendable {
-    /// By partition, in order. They do not touch each other, and no list is empty.
+    /// For each partition, the ranges of offsets in order. The ranges do not touch each other, and no list is empty.
     package private(set) var ranges: [Int: [Range<Int64>]] = [:]
 
     package init() {}
@@ -31,7 +32,7 @@ package struct OffsetSet: Hashable, Sendable {
 
     package var isEmpty: Bool { ranges.isEmpty }
     package var count: Int64 { ranges.values.joined().reduce(0) { $0 + $1.upperBound - $1.lowerBound } }
-    /// What it costs to keep.
+    /// The number of ranges, which is what the set costs to store.
     package var rangeCount: Int { ranges.values.reduce(0) { $0 + $1.count } }
 
     package func contains(_ offset: Int64, in partition: Int) -> Bool {
@@ -44,7 +45,7 @@ package struct OffsetSet: Hashable, Sendable {
 }
 
 extension [Range<Int64>] {
-    /// Those that share an offset with `span`. The list must be one of an ``OffsetSet``.
+    /// Returns the ranges that share an offset with `span`. The list must come from an ``OffsetSet``.
     package func overlapping(_ span: Range<Int64>) -> ArraySlice<Range<Int64>> {
         var (low, high): (Int, Int) = (0, count)
         while low < high {

@@ -1,4 +1,6 @@
-/// An ad-hoc query: a graph over scans, and how to present its rows.
+/// The compiled form of an ad-hoc query: a graph of operators over scans of relations, and the columns, order, limit
+/// and offset with which its rows are presented. The SQL compiler makes it, and it is encodable so that it can be sent
+/// to the node that runs it.
 package struct QueryPlan: Hashable, Sendable, Codable {
     package var graph: Graph
     /// The node whose rows are the answer.

@@ -6,7 +6,7 @@ extension OperatorKind {
         /// Numbered from 0. Node *n* scans input *n*, but node 0 has the recursion's own rows. The last node gives the
         /// next rows. Both have one more bigint at the end, which the step only passes on.
         package var step: [GraphNode]
-        /// UNION without ALL.
+        /// Whether the recursion is a UNION without ALL.
         package var isDistinct: Bool
         /// The most levels that one change may run through.
         package var levelsMax: Int

@@ -23,7 +23,7 @@ package enum RowCombining {
         return OperatorKind.Combine(roles: roles)
     }
 
-    /// That of a call's argument. nil if the call needs every value.
+    /// Returns the role of a call's argument when rows are combined, or nil if the call needs every value.
     package static func role(of call: AggregateCall, _ type: DataType, isAppendOnly: Bool) -> OperatorKind.Combine.Role?
     {
         guard !call.isDistinct, call.arguments.count == 1, call.orderBy?.isEmpty ?? true else { return nil }

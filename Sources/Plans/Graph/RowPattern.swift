@@ -11,10 +11,10 @@ package struct RowPattern: Hashable, Sendable, Codable {
 
     /// One of the rows matched so far.
     package struct Position: Hashable, Sendable, Codable {
-        /// nil for any.
+        /// The pattern variable whose rows are meant, or nil for any variable.
         package var variable: Int?
         package var isFirst: Bool = false
-        /// So many rows of the variable are passed over.
+        /// How many rows of the variable are skipped.
         package var offset: Int = 0
         /// How many rows of the partition to go back from the row that the other fields select.
         package var back: Int = 0

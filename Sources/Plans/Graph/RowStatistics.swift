@@ -1,4 +1,5 @@
-/// What a sample says of a relation's rows.
+/// Statistics about a relation's rows, estimated from a sample. The planner uses them to estimate the size of
+/// intermediate results.
 package struct RowStatistics: Sendable {
     package struct Values: Sendable {
         /// The estimated number of distinct values, not counting NULL.

@@ -29,7 +29,7 @@ package struct PartialBackfill: Hashable, Sendable, Codable {
     package var prefilters: [OperatorID: [RowSlice]] = [:]
     /// For views and operators with state, the node of the main dataflow that has the rest. In a replay it is the same id.
     package var rests: [OperatorID: OperatorID] = [:]
-    /// By table, the event times of the records that matter. All records of other tables do.
+    /// For each listed table, the event times of the records that matter. In other tables, all records matter.
     package var times: [RelationID: Range<Int64>] = [:]
     /// Tables whose first records are gone. None of these may have had one of the `times`.
     package var cut: Set<RelationID> = []

@@ -5,7 +5,7 @@
 package struct Succession: Hashable, Sendable, Codable {
     /// How the new version reads a record while the former version serves.
     package var schemaVersion: Lineage.SchemaVersion
-    /// By partition, the offsets at which the new version has begun and ceased to serve, in turn.
+    /// The offsets, by partition, at which the new version began to serve and stopped serving, in alternation.
     package var borders: [[Int: Int64]] = []
 
     private enum CodingKeys: String, CodingKey {
@@ -60,7 +60,8 @@ extension TableSchema {
 }
 
 extension TableSchema {
-    /// Of the counted fields that a former version did not know, those that match no column of this version either.
+    /// Takes the counted fields that a previous version did not know, and returns those that match no column of this
+    /// version either.
     package func unknown(among fields: [String: Int64]) -> [String: Int64] {
         fields.filter { field in !columns.contains { $0.name.lowercased() == field.key.lowercased() } }
     }

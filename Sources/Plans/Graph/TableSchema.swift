@@ -34,7 +34,7 @@ package struct ColumnSchema: Hashable, Sendable, Codable {
 
         package var kind: Kind
         package var start: Int64 = 1
-        /// It is positive.
+        /// The step between two numbers, which is always positive.
         package var step: Int64 = 1
 
         package init(_ kind: Kind) { self.kind = kind }

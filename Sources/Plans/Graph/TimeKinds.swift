@@ -21,7 +21,7 @@ extension OperatorKind {
         package var comparison: Comparison
         /// A left row without a partner is shown with NULLs.
         package var isOuter: Bool
-        /// Of right rows with the same time, the last one in this order is the partner.
+        /// Breaks ties between right rows with the same time: the last row in this order is the partner.
         package var tieBy: [SortKey] = []
         /// A left row comes only once its partner is final. So it is not kept.
         package var waits: Bool

@@ -20,7 +20,7 @@ package struct TimeRule: Hashable, Sendable, Codable {
     /// As in ``TableSchema/EventTime``.
     package var lateness: Int64 = 0
     package var skew: Int64?
-    /// By partition, the offset of the first record that the rule judges. A missing partition begins at 0.
+    /// For each partition, the offset of the first record that the rule judges. A missing partition begins at 0.
     package var starts: [Int: Int64] = [:]
     /// For a rule with another column than the rule before it: the watermark with which each partition begins.
     package var watermarks: [Int: Int64]?

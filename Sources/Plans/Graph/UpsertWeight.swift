@@ -19,7 +19,7 @@ package enum UpsertWeight {
     @inlinable
     package static func basis(of weight: Int64) -> Int64? { weight >> 61 == 1 ? weight - 1 << 61 : nil }
 
-    /// So many of a table's first columns can keep their values.
+    /// How many of a table's first columns can keep their values.
     package static var keptColumnsMax: Int { 62 }
 
     /// The weight of a row that also leaves this column as it is in the stored row.

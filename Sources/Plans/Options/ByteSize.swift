@@ -1,4 +1,4 @@
-/// Sizes as users write them.
+/// Handles sizes in bytes as users write them in options, such as `512MB`.
 package enum ByteSize {
     private static let shifts: [Substring: Int] = ["K": 10, "M": 20, "G": 30, "T": 40]
 

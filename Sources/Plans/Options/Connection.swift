@@ -5,18 +5,18 @@ package struct Connection: Hashable, Sendable, Codable {
     package static let option: String = "connection"
 
     package var name: String
-    /// It is never used again.
+    /// The connection's number, which is never used again.
     package var number: Int
     package var connector: String
     /// They say where secrets are, and hold none.
     package var options: [String: String]
-    /// nil stands for `admin`.
+    /// The role that owns the connection. nil stands for `admin`.
     package var owner: String?
 
     package init(name: String, number: Int, connector: String, options: [String: String]) {
         (self.name, self.number, self.connector, self.options) = (name, number, connector, options)
     }
 
-    /// What grants know it by.
+    /// The id by which grants refer to the connection.
     package var id: String { "connection \(number)" }
 }

@@ -1,4 +1,5 @@
-/// An option of `WITH (…)`.
+/// Describes one option of `WITH (…)`: its name, its type, its default and its help text. Statements are checked
+/// against these descriptions, and the reference is written from them.
 package struct ConnectorOption: Sendable {
     package var name: String
     package var type: OptionType
@@ -36,7 +37,8 @@ package struct ConnectorOption: Sendable {
         return option
     }
 
-    /// The same option, for one that changes neither the rows that are there nor where they come from or go to.
+    /// Returns the option marked as changeable in place. That suits an option that changes neither the existing rows
+    /// nor where they come from or go to.
     package var inPlace: ConnectorOption {
         var option: ConnectorOption = self
         option.touchesRows = false
@@ -238,7 +240,8 @@ package enum OptionType: Sendable {
         return total.partialValue
     }
 
-    /// So many days are never shorter than an interval with months. nil for other texts.
+    /// For an interval with months, returns a number of days that is never shorter than the interval. Returns nil for
+    /// other texts.
     private static func days(ofMonths text: String) -> Int? {
         guard case .interval(let interval) = datum(text, .interval), interval.months > 0 else { return nil }
         let rest = (Double(interval.microseconds) / Double(Timestamp.microsecondsPerDay)).rounded(.up)

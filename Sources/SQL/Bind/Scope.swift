@@ -45,7 +45,8 @@ struct Scope {
         }
     }
 
-    /// In a stored view, for a name without a schema. The relation may have been moved since.
+    /// The schema that a name without a schema gets in a stored view, because the relation may have been moved since
+    /// the view was created.
     static let anySchema: String = ""
 
     var columns: [Column] = []

@@ -140,7 +140,7 @@ package struct DefinitionSyntax {
             && onDeepStack { shape(references.own, options) == other.shape(references.other, options) } == true
     }
 
-    /// The same for two statements, whose names are compared as they are written.
+    /// Whether two statements have the same syntax tree. Names are compared as they are written.
     package static func haveSameTree(_ first: String, _ second: String) -> Bool {
         guard let first = DefinitionSyntax(first), let second = DefinitionSyntax(second) else { return false }
         return first.hasSameTree(as: second)

@@ -11,7 +11,7 @@ struct ForeignDefinition {
     /// The table whose columns it takes.
     private var model: String?
     private var isOfAllTables: Bool = false
-    /// By their names in small letters, with dots between the words.
+    /// The given options, by their names in lower case with dots between the words.
     private var given: [String: String] = [:]
     private var isForeign: Bool = false
 

@@ -33,7 +33,7 @@ struct ForeignText {
 
     func text(_ part: Tokens) -> String { SQLText.text(of: part, in: bytes) }
 
-    /// In small letters. A text or a name is without its quotes, and keeps its case.
+    /// Returns a token's text in lower case. A quoted string or name loses its quotes, and keeps its case.
     func value(_ token: Token) -> String {
         let whole = String(decoding: bytes[token.range], as: UTF8.self)
         guard token.isString, whole.first == "'" else { return token.identifier(in: bytes) ?? whole }

@@ -12,7 +12,7 @@ package struct FunctionName: Sendable {
     }
 
     package let name: NameSyntax
-    /// nil without brackets.
+    /// The parameters, or nil if the name is written without brackets.
     private(set) var parameters: [Parameter]?
 
     var inputs: [Parameter] { (parameters ?? []).filter(\.isInput) }

@@ -99,7 +99,8 @@ extension QueryBinder {
 }
 
 extension Plan {
-    /// Of row errors: those of rows that wait for an answer, or else the others.
+    /// Filters a plan of row errors. With `waiting`, it keeps the errors of rows that wait for an answer, and otherwise
+    /// all other errors.
     func rowErrors(waiting: Bool) -> Plan {
         let waits: Expression = Unnested.equal(
             columns[0], .literal(.text(RecordedFunction.waiting.text), type: .text), isStrict: true)

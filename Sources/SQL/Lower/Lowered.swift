@@ -5,8 +5,8 @@ struct Lowered {
     /// Which workers have the rows.
     enum Placement: Equatable {
         case anywhere
-        /// By the vnode of some columns. Each list describes the same placement, in the order in which the columns are
-        /// hashed.
+        /// The rows are placed by the vnode of some columns. Each list describes the same placement, in the order in
+        /// which the columns are hashed.
         case keyed([[Int]])
         case oneWorker
     }
@@ -20,7 +20,7 @@ struct Lowered {
     var isAppendOnly: Bool
     /// Columns whose values show what can still come. See ``EventTimeColumn``.
     var eventTimes: [EventTimeColumn]
-    /// Those of them that are bounds of windows. They have few different values.
+    /// The event-time columns that are bounds of windows. They have few distinct values.
     var windowBounds: Set<Int> = []
     /// Sets of columns that identify a row.
     var keys: [[Int]]
@@ -51,7 +51,8 @@ struct Lowered {
 
     func proof(of column: Int) -> EventTimeColumn? { eventTimes.first { $0.column == column } }
 
-    /// The same for a timestamp. A date ends only the state that has it in its key.
+    /// Returns the proof that a timestamp column carries event time, or nil for a date. A date ends only the state that
+    /// has the date in its key.
     func eventTime(_ column: Int) -> EventTimeColumn? { types[column] == .date ? nil : proof(of: column) }
 
     var storedEventTimes: [EventTimeColumn] {

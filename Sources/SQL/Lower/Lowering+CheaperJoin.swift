@@ -48,7 +48,7 @@ extension Lowering {
         if case .or = condition { condition.mayFail } else { false }
     }
 
-    /// Of a plan over stand-ins. No such rule is applied to it again.
+    /// Lowers a rewritten plan, whose inputs are stand-ins. No rewriting rule is applied to it again.
     func lower(rewritten plan: Plan) throws(Failure) -> Lowered {
         let wasRewriting: Bool = Swift.exchange(&isRewriting, with: true)
         defer { isRewriting = wasRewriting }

@@ -72,7 +72,7 @@ enum ClockComparisons {
         var condition: ClockCondition
     }
 
-    /// Each one once.
+    /// Returns the comparisons with the clock in the expressions, each only once.
     private static func comparisons(in expressions: [Expression]) throws(Failure) -> [Comparison] {
         var found: [Comparison] = []
         var open: [Expression] = expressions.reversed()

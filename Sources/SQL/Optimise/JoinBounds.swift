@@ -145,7 +145,8 @@ enum JoinBounds {
         }
     }
 
-    /// Those of `tstzrange(low, high)`, or a time twice. A NULL would be no bound.
+    /// Returns the two ends of `tstzrange(low, high)`, or a single time as both ends. A NULL end would mean that there
+    /// is no bound.
     private static func ends(of range: Expression, over pairs: Plan) -> [Expression]? {
         if ClockTypes.all.contains(range.type) { return [range, range] }
         guard case .call(let maker, let ends, _) = range, ["tsrange", "tstzrange"].contains(maker.functionName),

@@ -60,7 +60,8 @@ enum JoinOrder {
         -> [Int]
     {
         let rows = plans.map { Cardinality.rows($0) }
-        /// By which factor a relation multiplies the rows of the others. nil if nothing connects it to them.
+        /// Returns the factor by which a relation multiplies the rows of the relations that are already placed, or nil
+        /// if nothing connects it to them.
         func factor(_ next: Int, _ placed: [Int]) -> Double? {
             var keys: [Int] = []
             var partners: Set<Int> = []

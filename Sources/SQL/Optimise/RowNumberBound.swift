@@ -17,7 +17,7 @@ enum RowNumberBound {
             kept)
     }
 
-    /// The same for a rank or a dense rank. nil for other functions, or without a limit.
+    /// Applies the rule to a rank or a dense rank. Returns nil for other functions, or if there is no limit.
     static func apply(_ input: Plan, _ over: OperatorKind.Over, conditions: [Expression]) -> Plan? {
         let ranking: OperatorKind.TopN.Ranking
         switch over.calls.map(\.function) {

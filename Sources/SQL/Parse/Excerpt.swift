@@ -112,7 +112,7 @@ struct Excerpt {
         edits.insert((range, Array(replacement.utf8)), at: before.map { $0 + 1 } ?? 0)
     }
 
-    /// What libpg_query gets.
+    /// The edited text that is given to libpg_query.
     private var edited: [CChar] {
         var bytes: [UInt8] = []
         var from = range.lowerBound

@@ -171,7 +171,7 @@ package struct StatementParser {
         }
     }
 
-    /// `(name = value, …)`.
+    /// Reads a list of options, `(name = value, …)`.
     package mutating func options() throws(Failure) -> [OptionSyntax] {
         try postgres(try bracketCount(), after: "CREATE TABLE t () WITH") { reader, node throws(Failure) in
             let create = node.pointee.create_stmt.pointee

@@ -1,4 +1,5 @@
-/// One token of SQL text, with just enough detail to split statements and to parse our own.
+/// One token of SQL text. Tokens have just enough detail to split a text into statements, and to parse the statements
+/// that Dataprism adds to PostgreSQL's.
 struct Token {
     enum Kind {
         /// An identifier or keyword without quotes.

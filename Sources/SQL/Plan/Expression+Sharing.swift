@@ -5,7 +5,8 @@ package import Dataflow
 extension Expression {
     /// The nodes that the copies of one value may add.
     private static let copiesMax: Int = 200
-    /// The same where the planner must see all parts: beside `now()`, and beside functions with effects.
+    /// The limit on copies in places where the planner must see all parts: beside `now()`, and beside functions with
+    /// effects.
     private static let plainCopiesMax: Int = 2_000
 
     /// Whether it has more nodes than this. It visits no others.

@@ -10,7 +10,8 @@ enum Analytic: Hashable {
     case temporal(OperatorKind.Temporal)
     /// The first rows by rank. Equal rows share a rank. (For row numbers there is a separate plan.)
     case top(OperatorKind.TopN)
-    /// In a view. Its input is a union of the base and the step. Their last column is the level, which it gives as NULL.
+    /// A recursion in a view. Its input is a union of the base and the step. Their last column is the level, which the
+    /// recursion outputs as NULL.
     case recursion(Recursion)
 
     struct Recursion: Hashable {

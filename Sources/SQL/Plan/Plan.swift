@@ -125,7 +125,7 @@ extension Plan.Join {
         )
     }
 
-    /// The same over sides whose columns are elsewhere. The left side had `width` ones and has `count` now.
+    /// Returns the join over sides whose columns have moved. The left side had `width` columns, and now has `count`.
     func mappingColumns(width: Int, to count: Int, left: (Int) -> Int, right: (Int) -> Int) -> Plan.Join {
         var result = self
         result.leftKeys = leftKeys.map(left)

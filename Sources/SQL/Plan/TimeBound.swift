@@ -12,7 +12,7 @@ struct TimeBound {
     /// Whether the condition agrees with its bounds for all rows in which it does not fail.
     let isExact: Bool
 
-    /// Those that hold wherever a comparison is true, however it is spelled.
+    /// Returns the bounds that hold wherever a comparison is true, however it is spelled.
     static func all(in comparison: Expression) -> [TimeBound] {
         guard let (less, more, isStrict) = comparison.inequality else { return [] }
         let units: [(value: Expression, unit: Int64)] = [less, more].map { $0.inUnits ?? ($0, 1) }
@@ -50,7 +50,8 @@ struct TimeBound {
 
     private func hasSameColumns(as other: TimeBound) -> Bool { earlier == other.earlier && later == other.later }
 
-    /// As a comparison over these columns, with one of its two alone on its side. It never fails.
+    /// Returns the bound as a comparison over columns of these types, with one of its two columns alone on its side.
+    /// The comparison never fails.
     func comparison(over types: [DataType], alone: Int) -> Expression {
         let type: DataType = types[alone]
         let other: Int = alone == earlier ? later : earlier

@@ -204,7 +204,7 @@ extension Catalog {
         }
     }
 
-    /// These nodes, and all between them and the tables or other views.
+    /// Returns the given nodes, and all nodes between them and the tables or other views that they read.
     fileprivate func operators(ofViews last: Set<OperatorID>) -> [GraphNode] {
         var needed: Set<OperatorID> = last
         return nodes.reversed().filter { node in

@@ -177,7 +177,7 @@ final class StateMatch {
         }
     }
 
-    /// nil if no row passes.
+    /// Splits a condition into the parts that AND joins. Returns nil if no row can pass.
     func conjuncts(of condition: Expression, over values: [Expression], at origin: OperatorID?) throws(Failure) -> Set<
         Expression
     >? {

@@ -190,7 +190,7 @@ extension Catalog {
         return try Planning(.maintained, own).optimise(ArrivalOrder(mode: .maintained).apply(rows))
     }
 
-    /// The same with the logic of the view's earlier versions, if it has starts.
+    /// Returns the view's plan, merged with the logic of its earlier versions if the view has starts.
     func planWithStarts(of view: Relation) throws(Failure) -> Plan {
         guard view.starts != nil else { return try optimisedPlan(of: view, joinedLike: view.id) }
         let parts: [Plan] = try mergedPlans(of: view)

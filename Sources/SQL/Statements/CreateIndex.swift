@@ -14,7 +14,7 @@ struct CreateIndex: CustomStatement {
     private let tail: String
 
     private struct Part: Sendable {
-        /// nil for an expression.
+        /// The name of the indexed column, or nil for an expression.
         var column: String?
         var text: String
         var location: Int

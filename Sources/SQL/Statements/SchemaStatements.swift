@@ -5,7 +5,7 @@ struct CreateSchema: CustomStatement {
     private let ifNotExists: Bool
     private let location: Int
     private let name: String
-    /// nil for the client.
+    /// The schema's owner, or nil if that is the client.
     private var owner: String?
 
     init(_ parser: inout StatementParser) throws(Failure) {

@@ -29,7 +29,7 @@ struct InsertSyntax: Sendable {
 
     var target: TargetSyntax
     var columns: [(name: String, location: Int)]
-    /// nil for DEFAULT VALUES.
+    /// The query that gives the rows, or nil for DEFAULT VALUES.
     var source: QuerySyntax?
     var overriding: Overriding
     var conflict: ConflictSyntax?
@@ -41,13 +41,13 @@ struct AssignmentSyntax: Sendable {
     var location: Int
 }
 
-/// ON CONFLICT.
+/// The clause ON CONFLICT, as written.
 struct ConflictSyntax: Sendable {
     /// The columns or expressions of a unique key, and its WHERE.
     var parts: [ExpressionSyntax] = []
     var predicate: ExpressionSyntax?
     var constraint: String?
-    /// Empty for DO NOTHING.
+    /// The assignments of DO UPDATE. The list is empty for DO NOTHING.
     var assignments: [AssignmentSyntax]
     var condition: ExpressionSyntax?
     var location: Int

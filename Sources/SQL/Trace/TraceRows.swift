@@ -99,7 +99,7 @@ struct TraceHistory {
 }
 
 extension TraceHistory {
-    /// Of the records of partitions. Only the last `most` append times stay apart.
+    /// Makes the rows from the records of partitions. Only the last `most` append times are kept apart.
     init(records partitions: [[Delta]], timeColumn: Int, most: Int) {
         // The order of a partition holds even if its times go back.
         func forEachRun(_ partition: [Delta], from first: Int64, _ body: (Int64, Delta, Range<Int>) -> Void) {

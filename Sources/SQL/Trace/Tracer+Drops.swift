@@ -4,7 +4,7 @@ internal import Dataflow
 ///
 /// A slice has all rows that affect such rows, such as their rivals in a ranking. The terms here leave those out.
 extension Tracer {
-    /// So many different errors of one operator are told apart.
+    /// How many different errors of one operator are told apart.
     private static let errorsMax: Int = 20
 
     /// - Parameter isMissing: whether no row meets the condition.

@@ -46,7 +46,7 @@ package final class Tracer {
     let needs: SliceNeeds
     /// The last tick below the frontier.
     let clock: Int64?
-    /// So many of the last append times of a slice are told apart.
+    /// How many of a slice's last append times are told apart.
     let timesMax: Int
     var text: OperatorText
     var findings: TraceFindings = TraceFindings()

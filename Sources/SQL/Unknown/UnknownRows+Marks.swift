@@ -11,8 +11,8 @@ extension UnknownRows {
         return try standIn(.unionAll([adding(false, to: rows)] + parts.map { adding(true, to: $0.rows) }))
     }
 
-    /// The same for a step that needs rows which are final at the time in a column. nil if there are no parts, or if the rows
-    /// would no longer be final with them.
+    /// Adds the unknown rows of `parts` with a mark, for a step that needs rows which are final at the time in column
+    /// `time`. Returns nil if there are no parts, or if the rows would no longer be final with them.
     func marked(_ rows: Plan, with parts: [Part], keepingTime time: Int) throws(Failure) -> Plan? {
         guard !parts.isEmpty, let all: Plan = try keepingPromises(of: rows, try marked(rows, with: parts)) else {
             return nil
@@ -65,8 +65,8 @@ extension UnknownRows {
         return (guarded, all.filter { !$0.known.isSuperset(of: groupBy) })
     }
 
-    /// The same for groups that are whole sessions or overlapping windows. The failed rows join the others before these are
-    /// made, so the lowering can still combine the rows of a pane. nil for other groups.
+    /// Marks failed rows for groups that are whole sessions or overlapping windows. The failed rows join the others
+    /// before the windows are made, so the lowering can still combine the rows of a pane. Returns nil for other groups.
     private func markedWindows(_ result: Plan, of input: Plan, _ groupBy: [Int], _ calls: [AggregateCall])
         throws(Failure) -> (rows: Plan, left: [Part])?
     {
@@ -152,7 +152,8 @@ extension UnknownRows {
         }
     }
 
-    /// The same for `FOR SYSTEM_TIME AS OF`: a failed row is a version too, and holds back the rows whose partner it is.
+    /// Marks failed rows for `FOR SYSTEM_TIME AS OF`: a failed row is a version too, and holds back the rows whose
+    /// partner it is.
     private func markedVersions(_ left: Plan, _ right: Plan, _ join: OperatorKind.AsOf, _ parts: [Part])
         throws(Failure) -> (rows: Plan, held: Plan)?
     {

@@ -10,11 +10,12 @@ struct OrderedStep {
     private(set) var order: SortKey?
     /// The step's top-n, if the step is a ranking that does not output its row numbers.
     private(set) var top: OperatorKind.TopN?
-    /// Of window functions that look only so many rows back and ahead.
+    /// The sort key and the frame, if the step has window functions that look only a limited number of rows back and
+    /// ahead.
     private(set) var near: (key: SortKey, frame: WindowFrame)?
     private(set) var asOf: OperatorKind.AsOf?
 
-    /// nil for other steps.
+    /// Returns nil if the plan's last step is not of a kind that this type describes.
     init?(_ plan: Plan) {
         guard let rows: Plan = plan.inputs.last else { return nil }
         input = rows

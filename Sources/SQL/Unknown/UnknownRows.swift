@@ -3,7 +3,7 @@ internal import Dataflow
 /// Finds the rows of an optimised plan that are *unknown*: they have failed, or they lack the answer of a recorded function.
 /// ``knownRows(of:)`` holds back the results that they could change. See `docs/decisions/0117-failed-rows.md`.
 struct UnknownRows {
-    /// What all copies share.
+    /// The findings that all copies of an ``UnknownRows`` share.
     final class Findings {
         fileprivate var definitions: [RelationID: Plan] = [:]
         fileprivate var parts: [[Bool]: [Plan: [Part]]] = [:]
@@ -242,7 +242,8 @@ struct UnknownRows {
 }
 
 extension UnknownRows.Part {
-    /// Those of its rows for which the functions fail. Each stands for all rows that they might have given.
+    /// Returns the rows for which the functions of `expand` fail. Each stands for all rows that the functions might
+    /// have given for it.
     fileprivate func failing(in expand: OperatorKind.Expand, types: [DataType]) -> UnknownRows.Part {
         var own = OperatorKind.Expand(functions: expand.functions)
         own.failedRows = .only

@@ -61,7 +61,7 @@ extension TypeModifier {
 extension Bound {
     var enumType: EnumType? { ownType?.enumType }
 
-    /// What it is sorted by.
+    /// The expression by which the value is sorted.
     var sortKey: Expression { get throws(Failure) { try ownType?.rank(of: expression) ?? expression } }
 
     /// Itself as an operand of `min`, `max`, `GREATEST` and `LEAST`. There, MySQL compares the texts of an enum.

@@ -67,7 +67,7 @@ extension [Bound] {
 }
 
 extension TypeNames {
-    /// nil for other types.
+    /// Resolves the name of a vector type. Returns nil for other types.
     static func vector(_ syntax: TypeSyntax) throws(Failure) -> SQLType? {
         guard syntax.name == "vector" || syntax.name == "public.vector" else { return nil }
         let counts: [Int] = syntax.modifiers.map { if case .integer(let count) = $0.kind { Int(count) } else { 0 } }

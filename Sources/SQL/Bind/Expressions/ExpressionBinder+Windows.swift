@@ -8,7 +8,7 @@ enum WindowNames {
     ]
 }
 
-/// Window functions.
+/// Binds calls of window functions.
 extension ExpressionBinder {
     /// A call with OVER, and its window.
     struct WindowUse: Hashable {

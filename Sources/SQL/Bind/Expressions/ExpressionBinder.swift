@@ -29,7 +29,7 @@ final class ExpressionBinder {
     /// The ``Bound/ownType`` that operators and functions of arrays have given, by their places, and functions of full-text search, by their names.
     var operatorTypes: [Int: TypeModifier] = [:]
     var searchTypes: [String: TypeModifier] = [:]
-    /// That of the column whose default or new value is being bound.
+    /// The type modifier of the column whose default or new value is being bound.
     var assignedType: TypeModifier?
     var isInAggregate = false
     /// The reason in PostgreSQL's words if functions that return sets are not allowed here.
@@ -143,7 +143,7 @@ final class ExpressionBinder {
         }
     }
 
-    /// `(t).column`.
+    /// Binds the selection of a field, as in `(t).column`.
     private func field(_ base: ExpressionSyntax, _ name: String, _ location: Int) throws(Failure) -> Bound {
         if let row = try wholeRow(base) { return try named(row.table, name, location) }
         if let part = Self.member(name, of: base) { return try bind(part) }
@@ -211,7 +211,7 @@ final class ExpressionBinder {
 
     // MARK: operations
 
-    /// Two operands.
+    /// Binds the two operands of an operator.
     private func pair(_ left: ExpressionSyntax, _ right: ExpressionSyntax) throws(Failure) -> [Bound] {
         for (own, other) in [(left, right), (right, left)] {
             // Drivers look types up so, and some can send only an `oid` there.

@@ -45,7 +45,7 @@ struct RecordValue {
         }
     }
 
-    /// Of an array of rows: the same array, with the text of `row` for each element that equals `row`.
+    /// For an array of rows, returns the array with the text of `row` in place of each element that equals `row`.
     func unified(with row: Expression) throws(Failure) -> Expression {
         let key: String = "\(RecordFunctions.unify)(\(text.type.name),text,text)"
         return .coalesce([.call(key, [text, try letters, row], type: text.type), text], type: text.type)
@@ -150,7 +150,7 @@ extension ExpressionBinder {
         return ConstantFolding.fold(.and(negated ? tests.map { ConstantFolding.fold(.not($0)) } : tests))
     }
 
-    /// Of a value that has been bound: the expressions for its fields. nil if it is no row.
+    /// Returns the expressions for the fields of a bound value, or nil if the value is not a row.
     func fields(ofRecord syntax: ExpressionSyntax, _ bound: Bound) -> [(name: String, value: ExpressionSyntax)]? {
         guard bound.type == .text else { return nil }
         return bound.ownType?.recordFields?.map {

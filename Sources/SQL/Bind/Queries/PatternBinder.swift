@@ -8,7 +8,8 @@ final class PatternBinder {
     private let queries: QueryBinder
     /// What is computed of each row before the search.
     private var arguments: [Expression] = []
-    /// Of the expressions that are being bound. Their columns are these reads.
+    /// The values that the expressions being bound read from the match. The columns of these expressions refer to this
+    /// list.
     private var reads: [(read: RowPattern.Read, type: DataType)] = []
     /// The variable whose condition that is. nil for the measures.
     private var defined: Int?

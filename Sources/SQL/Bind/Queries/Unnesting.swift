@@ -392,7 +392,8 @@ struct Unnesting {
         return result
     }
 
-    /// Also partitions by the carried columns. The functions' arguments can read them.
+    /// Unnests an analytic operator, which then also partitions by the carried columns. The functions' arguments can
+    /// read these columns.
     private func analytic(_ whole: Unnested, _ width: Int, _ analytic: Analytic) throws(Failure) -> Unnested {
         var inner = whole
         var moved = analytic

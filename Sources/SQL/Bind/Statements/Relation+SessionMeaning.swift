@@ -15,7 +15,7 @@ extension Relation {
         do { return try TextStyle.standard.apply(bind) != inSession } catch { return true }
     }
 
-    /// The same for the stored texts of expressions. The plain name of a column depends on nothing.
+    /// Whether one of the stored expressions in `texts` depends on the session. The plain name of a column never does.
     func dependsOnSession(_ texts: [String]) throws(Failure) -> Bool {
         for text in texts where TextStyle.current != nil && !columns.contains(where: { $0.name == text }) {
             if try dependsOnSession(try ExpressionSyntax(stored: text)) { return true }

@@ -13,7 +13,7 @@ struct TableOptions {
     var eventTime: (column: String, location: Int)?
     /// nil if the statement does not state it.
     var lateness: Int64?
-    /// nil for no limit.
+    /// How far a record's time may be ahead of its append time, in microseconds, or nil for no limit.
     var skew: Int64? = 3600 * Timestamp.microsecondsPerSecond
     /// The options for the connector, under the names that the table stores.
     var options: [String: String] = [:]

@@ -1,6 +1,6 @@
 internal import Dataflow
 
-/// INSERT and COPY.
+/// Binds INSERT and COPY.
 extension WriteBinder {
     func insert(_ syntax: InsertSyntax) throws(Failure) -> WritePlan {
         let target: WriteTarget = try target(syntax.target.name, for: .insert)

@@ -27,7 +27,7 @@ package struct WritePlan: Sendable {
     package struct Rewrite: Sendable {
         /// For an UPDATE or DELETE, its columns begin with those of the old row. nil for ``values``, and for COPY.
         package var query: Query?
-        /// Rows without a query.
+        /// The rows to write, if there is no query.
         package var values: [[Expression]] = []
         /// For each column of the table, its value for a row of the source.
         package var row: [Expression] = []
