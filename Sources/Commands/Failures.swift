@@ -1,6 +1,6 @@
 internal import Foundation
 
-/// A command failed: one line, exit code 1.
+/// The error of a command that has failed. The command prints its message and exits with code 1.
 package struct CommandFailure: Error, CustomStringConvertible {
     package var description: String
     /// The node's answer, for users who asked for JSON.

@@ -18,7 +18,7 @@ package struct IPAddress: Sendable, Equatable, CustomStringConvertible {
         }
     }
 
-    /// As proxies write it: some add brackets or the port.
+    /// Parses an address as proxies write it. Some of them add brackets or the port.
     package init?(forwarded text: String) {
         let host: Substring =
             if text.hasPrefix("[") {

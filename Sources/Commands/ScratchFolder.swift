@@ -1,6 +1,7 @@
 internal import Foundation
 
-/// The name of a folder for a command's own files. Whoever needs it makes it. It goes with the last reference.
+/// The path of a temporary folder for a command's own files. The caller creates the folder when it needs it. The folder
+/// is deleted when this object is released.
 package final class ScratchFolder: Sendable {
     package let path: String
 

@@ -1,6 +1,6 @@
 package import ArgumentParser
 
-/// The commands that need no node in their own process.
+/// The commands that only talk to a node or work on files, and so run no node in their own process.
 package enum Subcommand {
     package static var admin: any ParsableCommand.Type { AdminCommand.self }
     package static var backfill: any ParsableCommand.Type { BackfillCommand.self }

@@ -1,4 +1,5 @@
-/// Long or recurring work, in steps. See `docs/decisions/0103-jobs.md`.
+/// Long or recurring background work of a node, which is done in steps. A ``JobRunner`` calls the steps one after the
+/// other, and each step says when the next one is due. See `docs/decisions/0103-jobs.md`.
 ///
 /// What a job keeps in itself is lost in a crash. So each step finds out from the log what is due, and may be repeated.
 package protocol Job: Sendable {
@@ -17,10 +18,10 @@ extension Job {
 package struct Wake: Hashable, Sendable {
     var earliest: Duration
     var latest: Duration
-    /// Between the two times, this wakes it. One that came during the step counts too.
+    /// An event that wakes the job between `earliest` and `latest`. An event that came during the step counts too.
     var event: NodeEvent?
 
-    /// A safety net, so that an event which nobody announces cannot hang anything.
+    /// The longest that a job waits for an event. So a job cannot hang if nobody announces its event.
     package static let silenceMax: Duration = .seconds(10)
     package static let now: Wake = .after(.zero)
 
@@ -44,14 +45,14 @@ package enum NodeEvent: Sendable, CaseIterable {
     case status
 }
 
-/// Any other error counts as final.
+/// An error that says whether it can go away by itself. An error of any other type counts as final.
 package protocol JobError: Error {
     var message: String { get }
     /// Whether it stays until somebody removes its cause.
     var isFinal: Bool { get }
 }
 
-/// A job that should run.
+/// The order that a job should run. A ``JobRunner`` starts a job for each order that it is given.
 package struct JobOrder: Sendable {
     package struct ID: Hashable, Sendable {
         package let kind: String
@@ -62,7 +63,7 @@ package struct JobOrder: Sendable {
     let subject: String?
     let delay: Duration
     let isExclusive: Bool
-    /// As it is before its first step.
+    /// The job in its state before the first step.
     let job: any Job
 
     /// - Parameters:

@@ -1,7 +1,11 @@
 internal import Actors
 internal import Synchronization
 
-/// Runs all jobs of a node. It gives each ``JobSchedule`` its clock, its events and its tasks.
+/// Runs all background jobs of a node, so that no job needs its own timer or its own loop for retries.
+///
+/// A caller passes ``run(listing:_:)`` a function that lists the jobs that should exist, and the node announces events
+/// with ``hear(_:)``. Each call of `run` has a ``JobSchedule``, which decides when steps are due. The runner supplies
+/// the clock, the events and the tasks. A job is never in two steps at once.
 package final class JobRunner: Sendable {
     /// The jobs of one call of ``run(listing:_:)``.
     private struct Group {
@@ -49,7 +53,7 @@ package final class JobRunner: Sendable {
         for task in tasks { await task.value }
     }
 
-    /// Returns when there is more to do.
+    /// Starts the steps that are due, and returns the time at which there is more to do.
     private func begin(_ group: inout Group) -> Duration {
         let (steps, next) = group.schedule.begin(now: now)
         for step in steps { group.tasks[step.id] = Task { [signal = group.signal] in await take(step, signal) } }
@@ -81,7 +85,7 @@ package final class JobRunner: Sendable {
         }
     }
 
-    /// Those that are held up come first.
+    /// The status of each job. The jobs that are held up come first.
     package var lines: [JobLine] {
         groups.withLock { $0.values.map(\.schedule) }.flatMap { $0.lines(now: now) }
             .sorted { ($0.state, $0.kind, $0.subject ?? "") < ($1.state, $1.kind, $1.subject ?? "") }

@@ -1,4 +1,9 @@
-/// Decides which jobs take a step. It has no clock and no tasks, so a simulation can run it. Times count from any fixed point.
+/// Decides when each job takes its next step, and when a failed step is repeated.
+///
+/// ``JobRunner`` tells it which jobs exist (``follow(_:now:)``) and which events have happened (``hear(_:)``). It takes
+/// the steps that are due from ``begin(now:)``, and hands each back with ``end(_:now:)``.
+///
+/// The schedule has no clock and starts no tasks, so a simulation can run it. Times count from any fixed point.
 package struct JobSchedule: Sendable {
     /// One step of a job.
     package struct Step: Sendable {
@@ -13,7 +18,7 @@ package struct JobSchedule: Sendable {
 
     private struct Entry {
         var order: JobOrder
-        /// nil during a step.
+        /// The job itself. It is nil during a step, because the ``Step`` then holds it.
         var job: (any Job)?
         var wake: Wake
         /// When its last step began or ended.
@@ -33,19 +38,19 @@ package struct JobSchedule: Sendable {
     }
 
     private var entries: [JobOrder.ID: Entry] = [:]
-    /// Also those that were cancelled, until their steps have ended.
+    /// The jobs that are in a step. A cancelled job stays here until its step has ended.
     private var running: Set<JobOrder.ID> = []
     private var eventCount: Int = 0
     private var lastEvents: [NodeEvent: Int] = [:]
-    /// Those that would bring a step forward.
+    /// The events that would bring a step forward.
     private var awaited: Set<NodeEvent> = []
 
-    /// For so long, an error that is not final is not reported.
+    /// An error that is not final is reported only after it has lasted this long.
     private static let timeout: Duration = .seconds(10)
 
     package init() {}
 
-    /// From now on, just these jobs are there. Returns those whose steps must be cancelled.
+    /// Replaces the set of jobs by those of `orders`. Returns the jobs whose steps must be cancelled.
     package mutating func follow(_ orders: [JobOrder], now: Duration) -> [JobOrder.ID] {
         let before: [JobOrder.ID: Entry] = exchange(&entries, with: [:])
         for order in orders where entries[order.id] == nil {
@@ -108,7 +113,8 @@ package struct JobSchedule: Sendable {
         }
     }
 
-    /// The one policy for retries: an eighth of the time for which it has failed, from a second to ``Job/pauseMax``.
+    /// Notes a failed step, and chooses the pause before the next try. This is the one policy for retries: the pause is
+    /// an eighth of the time for which the job has been failing, from a second up to ``Job/pauseMax``.
     private static func note(_ error: any Error, in entry: inout Entry, now: Duration) -> Bool {
         let isFinal: Bool = (error as? any JobError)?.isFinal != false
         var trouble: Trouble = entry.trouble ?? Trouble(since: now)

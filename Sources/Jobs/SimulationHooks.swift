@@ -2,7 +2,7 @@
 package struct SimulationHooks: Sendable {
     @TaskLocal package static var current: SimulationHooks?
 
-    /// So much faster the runner's clock goes.
+    /// The factor by which the runner's clock goes faster.
     let pace: Int
     /// It is called before and after each record of the control log. Once it says yes, the node is as good as dead.
     package let crashes: @Sendable () -> Bool

@@ -11,7 +11,7 @@ package struct EqualityDeletes {
         sequences.merge(values.lazy.map { ($0, sequence) }, uniquingKeysWith: max)
     }
 
-    /// Those of a data file's rows that are deleted.
+    /// Returns the positions of the rows of a data file that are deleted.
     package func positions(among values: [RowHash], from first: Int, sequence: Int) -> [Int64] {
         values.indices.filter { sequences[values[$0]] ?? .min > sequence }.map { Int64(first + $0) }
     }

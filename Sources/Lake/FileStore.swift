@@ -1,4 +1,4 @@
-/// Files that never change, in a folder or a bucket. Names may have slashes. Calls throw ``LakeError``.
+/// A store for immutable files, in a folder or a bucket. Names may have slashes. Calls throw ``LakeError``.
 package protocol FileStore: Sendable {
     /// What stands before each name for other programs. It ends with a slash.
     var address: String { get }
@@ -14,7 +14,7 @@ package protocol FileStore: Sendable {
     /// The sizes of the files whose names begin so, and have no further slash.
     func list(_ prefix: String) async throws -> [String: Int]
 
-    /// It need not exist.
+    /// Deletes a file. It is no error if the file does not exist.
     func delete(_ name: String) async throws
 }
 
@@ -43,7 +43,7 @@ package struct FileChunk: Sendable {
 }
 
 extension [FileChunk] {
-    /// One of them must have these bytes.
+    /// Returns the bytes in this range, which must lie within one of the chunks.
     func bytes(_ range: Range<Int>) -> ArraySlice<UInt8> {
         for chunk in self where chunk.offset <= range.lowerBound && range.upperBound <= chunk.offset + chunk.bytes.count
         {

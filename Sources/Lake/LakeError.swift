@@ -4,7 +4,7 @@ package struct LakeError: Error, CustomStringConvertible {
         /// Another try may work.
         case passing
         case missing
-        /// Somebody has to act.
+        /// The error lasts until somebody removes its cause.
         case lasting
         /// Another writer may have been first.
         case conflict

@@ -1,6 +1,7 @@
 package import Dataflow
 
-/// A batch of changes as a table of files takes it: the rows that come, and the hashes of those that go.
+/// The net effect of a batch of changes, in the form that an Iceberg table needs: the rows to add, and the hashes of
+/// the keys of the rows to remove. A row that is both added and removed in the batch cancels out.
 package struct NetChange {
     package private(set) var added: [Delta] = []
     package private(set) var removed: [RowHash] = []

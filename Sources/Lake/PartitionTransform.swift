@@ -6,10 +6,10 @@ package struct PartitionTransform: Sendable {
 
     private let kind: Kind
     private let number: Int64
-    /// Of its results.
+    /// The type of the transform's results.
     package let type: DataType
 
-    /// nil if it is not built for this type.
+    /// Returns nil if the transform is not implemented for this type.
     package init?(_ name: String, of source: DataType) {
         let parts: [Substring] = name.split { $0 == "[" || $0 == "]" }
         guard let kind: Kind = parts.first.flatMap({ Kind(rawValue: String($0)) }) else { return nil }
@@ -58,7 +58,7 @@ package struct PartitionTransform: Sendable {
         }
     }
 
-    /// By MurmurHash3, with 32 bits and the seed 0.
+    /// Returns the bucket of a value, by the 32-bit MurmurHash3 with the seed 0.
     private func bucket(_ bytes: [UInt8]) -> Datum {
         var hash: UInt32 = 0
         for start in stride(from: 0, to: bytes.count, by: 4) {

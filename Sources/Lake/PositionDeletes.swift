@@ -2,7 +2,7 @@ package import Dataflow
 
 /// The rows that are deleted from Iceberg's data files.
 package struct PositionDeletes: Sendable {
-    /// By the address of a data file, sorted.
+    /// The sorted positions of the deleted rows, by the address of their data file.
     package var positions: [String: [Int64]] = [:]
 
     /// The columns of a delete file.
@@ -14,7 +14,7 @@ package struct PositionDeletes: Sendable {
         return field
     }
 
-    /// So many rows repeat their file's address in memory.
+    /// The most rows in one group. Each of them repeats its file's address in memory.
     private static let groupRows: Int = 1 << 16
 
     package init() {}

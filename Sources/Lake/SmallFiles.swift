@@ -1,4 +1,5 @@
-/// Decides when small files become one. A byte is written again only when its file grows fourfold, or becomes large.
+/// Decides when small files are merged into one. Data is written again only if its file thereby grows fourfold, or
+/// becomes large.
 package enum SmallFiles {
     private static let countMin: Int = 8
 

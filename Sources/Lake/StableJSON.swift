@@ -1,7 +1,7 @@
 internal import CXXHash
 internal import FoundationEssentials
 
-/// JSON in which equal values have equal bytes.
+/// Encodes and decodes JSON so that equal values always have equal bytes.
 package enum StableJSON {
     package static func encode(_ value: some Encodable) -> [UInt8] {
         let encoder: JSONEncoder = JSONEncoder()

@@ -1,17 +1,18 @@
 import Synchronization
 
-/// An append that is made only if it can share the commit of other records: the record of their epoch.
+/// An append that the log makes only if it can add it to a commit of other records. The record of an epoch is offered
+/// in this way, so that it shares one commit with the records that the epoch covers.
 ///
 /// A log may ignore it. Whoever has offered it must call ``withdraw()`` to learn what has happened.
 package final class AppendOffer: Sendable {
-    /// Gets what ``EventLog/ends(since:)`` will say after the commit. It runs within the transaction, so it must be
-    /// quick. nil ends the offer.
+    /// Makes the append. Its argument is what ``EventLog/ends(since:)`` will return after the commit. It runs within
+    /// the transaction, so it must be quick. Returning nil ends the offer.
     package typealias Maker = @Sendable (_ ends: [TopicPartition: Int64]) -> PartitionAppend?
 
-    /// An offer whose append is durable.
+    /// The result of an offer whose append was made and is durable.
     package struct Accepted: Sendable {
         package let firstOffset: Int64
-        /// The log's place after that commit.
+        /// The log's position after the commit that has made the append.
         package let mark: AppendCursor
     }
 

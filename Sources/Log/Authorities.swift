@@ -1,6 +1,6 @@
 internal import Glibc
 
-/// Who signs the certificates of servers.
+/// Finds the certificate authorities that this system trusts to sign the certificates of servers.
 package enum Authorities {
     /// The file with the system's authorities.
     package static var system: String {

@@ -153,7 +153,7 @@ package protocol LogWriter: Sendable {
     /// ``LogError/Code/indefinite``.
     func append(_ appends: [PartitionAppend], idempotency: Idempotency?) async throws(LogError) -> AppendResult
 
-    /// It replaces any earlier offer to the same log.
+    /// Offers an append for a later commit. The offer replaces any earlier offer to the same log.
     func offer(_ offer: AppendOffer)
 }
 
@@ -169,7 +169,7 @@ package struct PartitionAppend: Sendable {
     package var neededFrom: Int64
     /// If it is there, it takes the place of ``records``, which are empty.
     package private(set) var packed: PackedRecords?
-    /// It is not stored. Only ``RecentBatches`` passes it on.
+    /// What the writer has already parsed of the records. It is not stored, and only ``RecentBatches`` passes it on.
     package var parsed: (any ParsedForm)?
     /// Set by a writer whose readers rely on the order of its records across topics. It must grow with each append, and counts
     /// microseconds since 1970. A log in Kafka then gives the records this append time, keeps their places, and shows
@@ -224,7 +224,7 @@ package struct OffsetRun: Sendable, Equatable, Codable {
 /// A client's key for one append. It is stored in the same transaction, so that a retry finds the first answer.
 package struct Idempotency: Sendable, Equatable {
     package var topic: String
-    /// At most 128 bytes.
+    /// The key that the client has chosen. It has at most 128 bytes.
     package var key: String
     /// A hash of the request's body. The same key with another hash is ``LogError/Code/idempotencyConflict``.
     package var bodyHash: UInt64
@@ -276,7 +276,7 @@ package struct TopicPartition: Hashable, Sendable, Codable, Comparable, CustomSt
 
 package struct TopicConfiguration: Sendable, Equatable, Codable {
     package var partitions: Int
-    /// In microseconds. nil keeps records for ever.
+    /// How long records are kept, in microseconds. nil keeps them for ever.
     package var retentionAge: Int64?
     /// Stored bytes per partition. nil sets no limit.
     package var retentionBytes: Int64?

@@ -1,13 +1,13 @@
 import Binary
 
-/// One offset for each partition. It identifies a version of the whole input.
+/// A position in the whole log: one offset for each partition. It identifies a version of the whole input.
 ///
 /// Each offset is that of the next record, so a frontier covers the record at *o* if its offset is above *o*. Missing
 /// partitions are at 0. Virtual topics have partitions, too.
 ///
 /// Copies share what they have in common. So a change, and a comparison with an earlier copy, cost what has moved.
 package struct Frontier: Sendable, Hashable {
-    /// By topic and partition. Neither is ever empty.
+    /// Offsets by topic and partition. Neither level of the dictionary is ever empty.
     private typealias Group = [String: [Int: Int64]]
 
     private var groups: [Int: Group] = [:]

@@ -1,4 +1,4 @@
-/// Cuts between appends, for logs whose append times never decrease.
+/// Chooses a frontier that splits no atomic append, for logs whose append times never decrease.
 ///
 /// All records of an atomic append share one append time. So for any *t*, "all records with an append time below *t*"
 /// is a cut that no append crosses. This takes the largest *t* that keeps every limited partition within its limit. If

@@ -1,4 +1,5 @@
-/// What a start reads of a log before it reads the records of users.
+/// The part of a log that a node reads at its start, before any records of users: the records of Dataprism's own
+/// topics, and the bounds of all partitions.
 package struct LogOutline: Sendable {
     package var bounds: [TopicPartition: PartitionBounds] = [:]
     /// The records of Dataprism's own topics.

@@ -5,15 +5,16 @@ package protocol ParsedForm: AnyObject, Sendable {
     var byteCount: Int { get }
 }
 
-/// The batches that this process has just committed, until a reader takes them. That spares it reading, checking and
-/// decompressing what was in memory a moment ago.
+/// A cache of the batches that this process has just committed, which keeps each until a reader takes it. The reader
+/// then need not read, check and decompress what was in memory a moment ago.
 ///
 /// Only an erasure changes a committed batch, and it empties this on every node.
 package final class RecentBatches: Sendable {
     private static let bytesMax: Int = 64 << 20
     /// After this many microseconds, an append may drop a batch. Its reader is probably in another process.
     private static let ageMax: Int64 = 2_000_000
-    /// Who reads the database anyway gets smaller batches from there.
+    /// The size from which a batch counts as large. A reader that queries the database anyway gets smaller batches from
+    /// there.
     private static let largeBytesMin: Int = 16 << 10
 
     private struct Start: Hashable {
@@ -26,7 +27,7 @@ package final class RecentBatches: Sendable {
         let records: RecordSet
         let parsed: (any ParsedForm)?
         let number: Int
-        /// Whether it stays only for a second reader.
+        /// Whether the batch was read once, and is kept only for a second reader.
         var isTaken: Bool = false
 
         var bytes: Int { records.bytes.capacity + 12 * records.count + (parsed?.byteCount ?? 0) + 256 }
@@ -67,7 +68,7 @@ package final class RecentBatches: Sendable {
 
     init(cutsBatches: Bool = false) { self.cutsBatches = cutsBatches }
 
-    /// How many batches it has ever got.
+    /// How many batches have ever been added.
     package var addedCount: Int { state.withLock { $0.addedCount } }
 
     /// While it exists, a partition's batches stay for two readers: the main dataflow, and a backfill behind it.

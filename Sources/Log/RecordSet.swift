@@ -133,7 +133,7 @@ package struct RecordBatch: Sendable, Equatable {
     /// In microseconds since 1970. All records of the batch share it.
     package var appendTime: Int64
     package var records: RecordSet
-    /// Only batches from ``RecentBatches`` have it.
+    /// What the writer has already parsed of the records. Only batches from ``RecentBatches`` have this.
     package let parsed: (any ParsedForm)?
 
     package init(firstOffset: Int64, appendTime: Int64, records: RecordSet, parsed: (any ParsedForm)? = nil) {

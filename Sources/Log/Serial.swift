@@ -11,7 +11,8 @@ package enum SerialKind {
     package enum Term {}
 }
 
-/// A place in a sequence. Places of different kinds cannot be mixed up. It is encoded and printed as its number.
+/// A number in a sequence, such as that of an epoch or a generation. `Kind` keeps the numbers of different sequences
+/// from being mixed up. A serial is encoded and printed as its plain number.
 package struct Serial<Kind>: Hashable, Sendable, Strideable, ExpressibleByIntegerLiteral {
     package let rawValue: Int64
 

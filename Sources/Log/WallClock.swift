@@ -1,7 +1,8 @@
 internal import Glibc
 internal import Synchronization
 
-/// The system's calendar clock. Only shells read it. Code that decides gets the time as a parameter.
+/// The system's calendar clock. Only code that does I/O reads it. Code that makes decisions gets the time as a
+/// parameter, so that tests can control it.
 package enum WallClock {
     /// Microseconds since 1970.
     package static var microseconds: Int64 {

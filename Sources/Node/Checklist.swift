@@ -2,7 +2,8 @@ internal import Commands
 internal import Coordination
 internal import Logging
 
-/// The items of the checklist in docs/production.md whose lack would show only after a loss or a leak: backups and users.
+/// Watches for two omissions that an operator would otherwise notice only after a loss or a leak: no backup was made,
+/// or no user exists. Both are items of the checklist in docs/production.md.
 final class Checklist: Sendable {
     private let runtime: NodeRuntime
     private let gate: Gate

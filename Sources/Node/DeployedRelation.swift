@@ -22,7 +22,7 @@ struct DeployedRelation: Sendable, Equatable, Codable {
     /// The tables that its foreign keys refer to. nil if there are none.
     var references: [String]?
 
-    /// In the order of creation.
+    /// Lists the relations in the order in which they were created.
     static func all(_ relations: [Relation]? = nil, of catalog: Catalog, _ access: Access?) -> [DeployedRelation] {
         var rights: [RelationID: [String]] = access?.statements(catalog) ?? [:]
         for relation in catalog.ordered {

@@ -3,7 +3,8 @@ internal import Coordination
 internal import Dataflow
 internal import Session
 
-/// Why a request was refused or failed, as clients see it.
+/// The error that an HTTP client gets when its request is refused or fails. It is made from the errors of sessions and
+/// of the runtime. Its kind decides the HTTP status, and ``FailureMiddleware`` sends it as JSON.
 struct Failure: Error, CustomStringConvertible {
     enum Kind: Equatable {
         /// The SQLSTATE of an SQL error, and the HTTP status.

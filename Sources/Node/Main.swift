@@ -6,7 +6,10 @@ internal import Foundation
 internal import Plugins
 internal import Session
 
-/// Every command has a `commandName`. The parser would make one from the type's name, at a millisecond each in every start.
+/// The root of the `dataprism` command, which lists the subcommands.
+///
+/// Every command states its `commandName`. Otherwise the parser would derive the name from the type's name, which takes
+/// a millisecond for each command in every start.
 @main
 struct Dataprism: AsyncParsableCommand {
     static let configuration = CommandConfiguration(

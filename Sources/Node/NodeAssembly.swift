@@ -14,7 +14,15 @@ internal import Session
 internal import SystemTables
 internal import UnixSignals
 
-/// Puts a node together. This is the one place where the concrete types meet.
+/// Builds a node from its settings, and runs it. This is the one place that chooses the concrete log, connectors,
+/// features and servers, so that the other modules depend only on protocols.
+///
+/// The commands that run a node (such as `node` and `dev`) use it in two steps. `init` locks the data directory,
+/// applies the limits of memory and disk, opens the log, and creates the ``NodeRuntime`` and the sessions. `run` then
+/// starts the runtime, the servers and the background jobs, together with the command's own work.
+///
+/// A node that is meant to serve joins its cluster only after its ports are bound. Otherwise the other nodes would move
+/// work to a node that is about to fail, and back again.
 struct NodeAssembly {
     let settings: NodeSettings
     let runtime: NodeRuntime
@@ -214,7 +222,7 @@ private struct RuntimeService: Service {
     let runtime: NodeRuntime
     let link: ClusterLink?
     let failure: Mutexed<String?>
-    /// Gives an element when the node runtime may begin. It ends without one if the node cannot start.
+    /// Yields an element when the node runtime may begin. The stream ends without an element if the node cannot start.
     let mayBegin: AsyncStream<Void>
 
     func run() async throws {

@@ -10,7 +10,7 @@ struct ArrowInput {
 
     init(_ column: Column, ends: [Int]? = nil) { (self.column, self.ends) = (column, ends) }
 
-    /// Only these rows, which ascend.
+    /// Returns this input with only the given rows, which must be in ascending order.
     func keeping(_ rows: [Int32]) -> ArrowInput {
         guard let ends else { return ArrowInput(rows.withUnsafeBufferPointer { column.gather($0) }) }
         var (elements, kept): ([Int32], [Int]) = ([], [])
@@ -22,7 +22,7 @@ struct ArrowInput {
     }
 }
 
-/// Makes Arrow's arrays of columns. They share the column's memory, if their layout is the same.
+/// Converts columns to Arrow arrays for a plug-in. An array shares its column's memory if both have the same layout.
 enum ArrowExport {
     /// A struct array. Its `release` must be called.
     static func batch(_ inputs: [ArrowInput], count: Int) -> ArrowArray {

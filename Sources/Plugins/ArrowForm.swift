@@ -1,7 +1,8 @@
 internal import CPlugin
 internal import Dataflow
 
-/// How the values of a type cross the border. `dataprism_plugin.h` has the same table.
+/// How the values of an SQL type are represented in Arrow when they pass between a node and a plug-in.
+/// `dataprism_plugin.h` has the same table.
 enum ArrowForm {
     /// The first two have the layout of a column.
     case plain
@@ -9,7 +10,7 @@ enum ArrowForm {
     case bits
     case uuid
     case interval
-    /// As their text.
+    /// The values are passed as their text.
     case text
     case list(DataType)
 

@@ -1,13 +1,14 @@
 internal import CPlugin
 internal import Dataflow
 
-/// An array that a plug-in has made. Its columns share its memory where they can, and it is released with the last.
+/// Converts an Arrow array that a plug-in has made to columns. The columns share the array's memory where they can, and
+/// the array is released with the last of them.
 ///
 /// It checks all that can be checked, so that no operator ever sees a value that its type does not have.
 final class ArrowImport {
     private var root: ArrowArray
 
-    /// It takes the array over.
+    /// Takes ownership of the array.
     init(_ array: ArrowArray) { root = array }
 
     deinit { if let release = root.release { release(&root) } }

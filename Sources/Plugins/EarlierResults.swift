@@ -1,7 +1,8 @@
 internal import Dataflow
 internal import Synchronization
 
-/// Remembers some results of a function by their hashes, to notice that it is not pure.
+/// Detects a plug-in's function that is not pure. It remembers the hashes of some arguments and results, and notices
+/// when the same arguments later give another result.
 final class EarlierResults: Sendable {
     private struct State {
         var entries: [(arguments: UInt64, result: UInt64)] = []
@@ -11,9 +12,9 @@ final class EarlierResults: Sendable {
 
     private let state = Mutex(State())
 
-    /// They take 1 MB.
+    /// The size of the table of hashes, which takes 1 MB.
     private static let entryCount: Int = 1 << 16
-    /// So many rows of each batch are looked at.
+    /// How many rows of each batch are checked.
     private static let rowsMax: Int = 128
 
     private static func hashes(_ columns: [Column], count: Int) -> [UInt64] {
@@ -41,7 +42,7 @@ final class EarlierResults: Sendable {
         }
     }
 
-    /// At most once a second.
+    /// Returns the arguments to try again, if that is due. It is due at most once a second.
     func dueSample() -> [Column]? {
         state.withLock { state in
             guard let due: ContinuousClock.Instant = state.sample?.due, due <= .now else { return nil }

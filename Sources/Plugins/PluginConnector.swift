@@ -3,7 +3,7 @@ internal import Connectors
 internal import Dataflow
 internal import Reading
 
-/// The source and the sink that plug-ins have under one name.
+/// The connector that users name in SQL, for a plug-in's source, its sink, or both if they share a name.
 struct PluginConnector: ConnectorKind {
     let description: ConnectorDescription
     private let parts: [PluginTransport]

@@ -1,6 +1,6 @@
 internal import Dataflow
 
-/// A plug-in's functions as those that operators call.
+/// Wraps a plug-in's functions in the types that the dataflow's operators call.
 extension PluginItem {
     /// The rows in which no argument is NULL that must not be.
     func callable(_ arguments: [Column]) -> Validity? {

@@ -4,8 +4,9 @@ internal import Dataflow
 
 /// An item of a loaded plug-in.
 // SAFETY: the interface says that an item never changes, and that many threads may call it at once.
+/// One thing that a loaded plug-in provides, such as a function, a processor, a source or a sink.
 struct PluginItem: @unchecked Sendable {
-    /// nil in Python.
+    /// The item in its shared library. It is nil for an item in Python.
     let pointer: UnsafePointer<DataprismItem>?
     let signature: PluginSignature
     /// The processes that run it, and its number there. nil in such a process.
@@ -14,9 +15,9 @@ struct PluginItem: @unchecked Sendable {
     /// Whether an aggregate has these methods.
     let adds: Bool
     let removes: Bool
-    /// Of its code in Python.
+    /// A digest of the item's code, if it is written in Python.
     var digest: Int?
-    /// Seconds without progress.
+    /// How many seconds a call may go without progress.
     var timeout: Double = .infinity
 
     /// nil if the call must go to another process. A library runs in the node only for views, whose traps are dealt with.

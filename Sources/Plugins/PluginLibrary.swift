@@ -18,7 +18,7 @@ package enum PluginLibrary {
 
     private static let loadedDigests: Mutex<[String: Int]> = Mutex([:])
 
-    /// Of the code of each item in Python, by its key.
+    /// A digest of the code of each Python item, by the item's key.
     package static var digests: [String: Int] { loadedDigests.withLock { $0 } }
 
     /// Adds their items to the ``PluginRegistry``. A path is a file that ends with `.so` or `.py`, or a folder of such.

@@ -110,7 +110,7 @@ struct PluginProcessor: KeyedProcessor, @unchecked Sendable {
             failures: told.failures, invalid: invalid)
     }
 
-    /// In a host: answers a node's message.
+    /// Answers a node's message. This runs in a host process.
     func serve(_ request: inout HostReader) throws(RowFailure) -> HostMessage {
         var none: [RowError] = []
         let input: [Column] = try request.columns([.bytea, .integer, .bigint] + signature.arguments.map(\.type), &none)

@@ -4,6 +4,7 @@ internal import Dataflow
 
 /// One of an item's functions from a batch to a batch.
 // SAFETY: the same as for the item.
+/// Calls one function of a ``PluginItem`` that takes a batch of rows and returns a batch.
 struct PluginRoutine: @unchecked Sendable {
     enum Method: Int { case compute, add, remove }
 
@@ -89,7 +90,7 @@ struct PluginRoutine: @unchecked Sendable {
         return answer
     }
 
-    /// The same in another process. Lists travel as their ends and their values.
+    /// Runs the function in a host process. Lists are sent as their ends and their values.
     private func ask(_ inputs: [ArrowInput], count: Int) throws(RowFailure) -> Answer {
         var message: HostMessage = HostMessage(item: item.number, method: method.rawValue, rows: count)
         for input in inputs {

@@ -10,7 +10,7 @@ struct PluginTransport: ConnectorMaker, @unchecked Sendable {
     let signature: PluginSignature
     let item: UnsafePointer<DataprismItem>
     let methods: DataprismConnector
-    /// In the order in which `open` takes their values.
+    /// The connector's options, in the order in which `open` takes their values.
     private(set) var options: [(option: ConnectorOption, isOfConnection: Bool)] = []
 
     /// - Throws: what is wrong with the item.
@@ -123,7 +123,7 @@ final class PluginLink {
         try Self.call { methods.acknowledge?(handle, split, position, $0) }
     }
 
-    /// nil if the target has the changes.
+    /// Writes the changes. Returns the failure, or nil if the target has them.
     func write(_ changes: [DataprismChange], id: String) -> Failure? {
         Self.reply { methods.write(handle, id, changes, Int64(changes.count), $0) }.failure
     }

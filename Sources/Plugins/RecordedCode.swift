@@ -1,7 +1,7 @@
 internal import Actors
 internal import Dataflow
 
-/// Code of a plug-in that is not pure.
+/// Calls a plug-in's recorded function: a function that is not pure, and whose answers are therefore stored in the log.
 struct RecordedCode: FunctionClient {
     let routine: PluginRoutine
 

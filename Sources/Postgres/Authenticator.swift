@@ -3,7 +3,11 @@ package import NIOCore
 package import NIOSSL
 package import Session
 
-/// Decides who comes in. The node has one for all its ports, so the same rules hold on each.
+/// Decides which clients the PostgreSQL server admits. The node implements it with the same rules as for its other
+/// ports.
+///
+/// For each new connection, the server first asks for a ``Challenge``. It then collects the client's ``Proof``, and
+/// passes that to ``admit(_:_:)``.
 package protocol Authenticator: Sendable {
     /// nil if the node has no certificate.
     var tls: ServerTLS? { get }
@@ -27,7 +31,7 @@ package struct ConnectingClient: Sendable {
     package let user: String
     package let address: SocketAddress?
     package let isEncrypted: Bool
-    /// Set if the clients' authority has signed it.
+    /// The name in the client's certificate, if the authority for clients has signed that certificate.
     package let certificate: NIOSSLCertificate?
 }
 
@@ -44,11 +48,11 @@ package enum Proof: Sendable {
     case token(String)
 }
 
-/// A client that was let in.
+/// What the server learns about a client that was admitted.
 package struct Entry: Sendable {
     package let client: Client
     package let user: String
-    /// What the connection takes of its roles' limit.
+    /// What this connection counts against its roles' limit of connections.
     package let share: RoleUse.Share?
     /// Asked before each statement. Returns the reason if the log-in no longer counts. Sessions check users themselves.
     package let lapse: @Sendable () -> SessionError?

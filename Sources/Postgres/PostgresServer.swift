@@ -5,7 +5,10 @@ internal import NIOPosix
 package import Session
 internal import Synchronization
 
-/// Serves PostgreSQL's protocol 3.0.
+/// The server for PostgreSQL's protocol 3.0, through which `psql` and database drivers reach a node.
+///
+/// The node starts it with `listen` and ends it with ``stop()``. It creates a ``Connection`` for each client, limits
+/// the number of connections, and passes cancel requests to the connection that they name.
 package final class PostgresServer: Sendable {
     package static let defaultPort: Int = 5433
     /// The name of the only database, and of the user of a node that asks for no log-in.
@@ -22,7 +25,7 @@ package final class PostgresServer: Sendable {
     private struct Known {
         let connection: Connection
         let secret: Int32
-        /// When it came. nil once it has logged in.
+        /// When the client connected. It is nil once the client has logged in.
         var arrival: ContinuousClock.Instant? = .now
         var guesses: (count: Int, end: ContinuousClock.Instant) = (0, .now)
     }

@@ -2,7 +2,7 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-/// A value of Swift that can stand in a column of the catalogue. The column decides its type.
+/// A Swift value that can be put into a column of a system table. The column decides its SQL type.
 protocol Cell: Sendable {
     func datum(_ type: DataType) -> Datum
 }

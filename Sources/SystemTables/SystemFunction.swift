@@ -25,7 +25,7 @@ struct SystemFunction: Sendable {
         return try body(arguments).datum(type)
     }
 
-    /// As an entry of the registry.
+    /// Wraps this function as an entry of the registry of scalar functions.
     func scalar(_ arguments: [DataType], _ type: DataType, _ body: @escaping Body) -> ScalarFunction {
         ScalarFunction(SystemSignature.keyPrefix + signature.name, arguments, type, isStrict: false, "") {
             columns, count, _, errors in
@@ -56,7 +56,7 @@ extension SystemFunction {
             result: ColumnSchema(String(words[0]), catalogued: words[words.count - 1]))
     }
 
-    /// One that needs only what the session knows.
+    /// Makes a function that needs only what the session knows.
     static func plain(
         _ form: String, isStrict: Bool = true, isVolatile: Bool = false,
         _ body: @escaping @Sendable (SystemContext, [Datum]) throws(RowFailure) -> any Cell
@@ -67,7 +67,7 @@ extension SystemFunction {
         }
     }
 
-    /// One that reads the catalogue.
+    /// Makes a function that reads the catalogue.
     static func reading(
         _ form: String, isStrict: Bool = true, needsSizes: Bool = false,
         _ body: @escaping @Sendable (Catalogue, [Datum]) throws(RowFailure) -> any Cell

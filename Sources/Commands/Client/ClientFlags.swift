@@ -71,7 +71,7 @@ struct CredentialFlags: ParsableArguments {
     @Option(help: ArgumentHelp("A PEM file with its private key (default: $DATAPRISM_KEY_FILE).", valueName: "file"))
     var keyFile: String?
 
-    /// From the flags, else from the environment.
+    /// Reads the credentials from the flags, or else from the environment.
     func read() throws(ConfigurationFailure) -> Credentials {
         let environment: [String: String] = ProcessInfo.processInfo.environment.filter { !$0.value.isEmpty }
         func absolute(_ path: String?) -> String? { path.map { URL(fileURLWithPath: $0).path } }

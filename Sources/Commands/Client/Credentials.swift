@@ -1,7 +1,8 @@
 internal import Foundation
 internal import NIOSSL
 
-/// How a command knows its node, and how it proves who its user is.
+/// What a command needs for a secure connection to a node: the authority by which it recognizes the node, and the token
+/// or certificate that proves who the user is.
 package struct Credentials: Sendable, Codable, Equatable {
     var token: String?
     /// The certificates, in PEM, of the authorities that may have signed the node's. nil for those of the system.

@@ -79,7 +79,7 @@ package struct NodeClient: Sendable {
         return row
     }
 
-    /// The same for bodies that need not fit into memory.
+    /// Sends a request whose body or answer is streamed, and so need not fit into memory.
     package func exchange<Value>(
         _ method: String, _ path: String, headers: [String: String] = [:], body: HTTPClientRequest.Body? = nil,
         timeout: TimeAmount = .seconds(330),
@@ -118,7 +118,7 @@ package struct NodeClient: Sendable {
         }
     }
 
-    /// For a part of a path, or a parameter's value.
+    /// Percent-encodes a text for use as a part of a path, or as a parameter's value.
     package static func escaped(_ text: String) -> String {
         text.addingPercentEncoding(
             withAllowedCharacters: CharacterSet(charactersIn: "0"..."z").intersection(.alphanumerics)) ?? text

@@ -2,7 +2,7 @@ internal import Foundation
 
 /// The address of a node, as a user has given it.
 package struct NodeURL: Sendable {
-    /// Without a slash at its end.
+    /// The URL, without a slash at its end.
     let text: String
     let isEncrypted: Bool
     /// Whether a secret may be sent there.

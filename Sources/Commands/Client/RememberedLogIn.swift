@@ -3,7 +3,7 @@ internal import Glibc
 
 /// What `dataprism login` has kept for one URL: a file in the user's configuration directory that nobody else can read.
 struct RememberedLogIn {
-    /// nil if the user has no home.
+    /// The path of the file. It is nil if the user has no home directory.
     let path: String?
 
     init(url: NodeURL, environment: [String: String] = ProcessInfo.processInfo.environment) {
@@ -13,7 +13,7 @@ struct RememberedLogIn {
         path = folder.map { "\($0)/dataprism/logins/\(name).json" }
     }
 
-    /// nil if there is none.
+    /// Returns the saved log-in, or nil if there is none.
     func read() throws(ConfigurationFailure) -> Credentials? {
         guard let path, FileManager.default.fileExists(atPath: path) else { return nil }
         let bytes: [UInt8] = try PrivateFile.read(path, "login", isPrivate: true)

@@ -6,7 +6,8 @@ internal import NIOCore
 internal import NIOHTTP1
 internal import SQL
 
-/// Follows a relation. It subscribes if the node keeps its rows. Else it asks for new records, or compares all rows.
+/// Follows a relation for `dataprism tail`, and prints its changes. It subscribes to the relation if the node allows
+/// that. Otherwise it polls: it asks for new records, or fetches all rows and compares them with the previous ones.
 final class Tail {
     private let name: String
     private let relation: String
@@ -159,7 +160,8 @@ final class Tail {
         return rows.count >= Self.pageRows
     }
 
-    /// Notes the places of the rows. Returns the rows without them, in the order in which they came.
+    /// Notes the partitions and offsets of the rows. Returns the rows without these columns, in the order in which they
+    /// came.
     private func take(_ rows: [Substring]) -> [ChangeLines.Change] {
         var found: [(order: (Substring, Int, Int64), row: Substring)] = []
         for row in rows {

@@ -1,8 +1,8 @@
 internal import Foundation
 internal import SQL
 
-/// Shows how far new materialized views are, while their statements wait. Over HTTP, a node says that in its answer to
-/// a query of the view.
+/// Shows the progress of new materialized views while the statements that create them wait. Over HTTP, a node reports
+/// that progress in its answer to a query of the view.
 struct BuildNotices: Sendable {
     private let node: NodeClient
     /// The names, as a statement writes them.

@@ -1,7 +1,7 @@
 internal import ArgumentParser
 internal import Foundation
 
-/// Prints changes as a table without an end, or as JSON lines.
+/// Prints the changes of a relation as they come: as the rows of an endless table, or as JSON lines.
 struct ChangeLines {
     /// The row is a JSON object.
     typealias Change = (diff: Int, row: Substring)

@@ -1,4 +1,4 @@
-/// Numbers, times and progress as people read them.
+/// Formats numbers, times and progress for people to read.
 package enum Display {
     package static func bar(_ title: String, _ done: Int64, _ total: Int64) -> String {
         "\(title) \(bar(done, of: total))  \(count(done)) of \(count(total))"

@@ -68,7 +68,7 @@ package struct AnswerStyle {
         case table, columnByColumn
         /// As comma-separated values with a header, and nothing else.
         case csv
-        /// The same, but spreadsheets run none of the texts.
+        /// As comma-separated values, escaped so that a spreadsheet runs no text as a formula.
         case spreadsheet
     }
 

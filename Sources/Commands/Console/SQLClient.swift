@@ -3,14 +3,18 @@ internal import Foundation
 internal import Log
 package import SQL
 
-/// Runs statements on a node and shows the answers.
+/// Sends SQL to a node over HTTP and prints the answers, for `dataprism sql` and its console.
+///
+/// Each HTTP request is a new session on the node. So this client repeats the `SET` statements that are in effect with
+/// each request. It also remembers what it has appended, so that later answers include those writes.
 package final class SQLClient {
     private let node: NodeClient
     private let isJSON: Bool
     /// Whether a person is at the terminal. Then Ctrl-C cancels a statement.
     private let isInteractive: Bool
     package var style = AnswerStyle()
-    /// The statements that it can tell apart, beside PostgreSQL's. A text with others goes to the node as a whole.
+    /// The statements beside PostgreSQL's that this client can parse. A text with any other statement is sent to the
+    /// node as a whole.
     package var customStatements: [any CustomStatement.Type] = []
     let output: AnswerOutput
     /// What this client has appended. Later answers cover it.

@@ -137,7 +137,7 @@ package struct Project: Sendable {
         return found
     }
 
-    /// With the project's own variables where it has none.
+    /// Returns the environment with this name. The project's variables fill in those that it does not set.
     package func environment(_ name: String?) throws(ConfigurationFailure) -> Environment {
         guard let name else { return Environment(variables: variables) }
         guard var chosen: Environment = environments[name] else {

@@ -1,7 +1,8 @@
 internal import Foundation
 
+/// Reads the text files of a project.
 package enum TextFile {
-    /// Its UTF-8, without the mark that some editors put first.
+    /// Returns the file's UTF-8 text, without the byte order mark that some editors put first.
     package static func read(_ path: String) throws(CommandFailure) -> String {
         do { return String(try String(contentsOfFile: path, encoding: .utf8).trimmingPrefix("\u{FEFF}")) } catch {
             throw CommandFailure("\(path): cannot be read: \(error.localizedDescription)")

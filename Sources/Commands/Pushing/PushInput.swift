@@ -7,7 +7,7 @@ internal import Reading
 /// A file or a pipe that is to be pushed. Reading blocks.
 package final class PushInput {
     let name: String
-    /// Its first bytes, as they are stored.
+    /// The first bytes of the input, as they are stored.
     private(set) var start: [UInt8] = []
     /// nil for a pipe.
     private(set) var size: Int64?

@@ -24,7 +24,7 @@ struct PushSender {
     /// The kinds of refusals, and the notes, that the user was told.
     private var told: Set<String> = []
 
-    /// For so long, a batch is sent again.
+    /// How long a batch is sent again before the push fails.
     private static let timeout: Duration = .seconds(60)
     private static let toldMax: Int = 20
 

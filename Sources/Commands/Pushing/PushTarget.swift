@@ -13,7 +13,7 @@ package struct PushTarget: Codable {
     let format: String
     private let columns: [ColumnSchema]
     private let key: [Int]
-    /// Only those about reading text. The others may name secrets.
+    /// The table's options for reading text. Its other options are left out, because they may name secrets.
     private let options: [String: String]
 
     package init(_ table: TableSchema) {

@@ -2,7 +2,7 @@ internal import ArgumentParser
 internal import Foundation
 internal import SQL
 
-/// `dataprism connector`.
+/// `dataprism connector`, whose subcommands check, pause, resume and reset sources and sinks.
 struct ConnectorCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "connector", abstract: "Checks, pauses, resumes and resets sources and sinks.",

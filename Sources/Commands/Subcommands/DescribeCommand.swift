@@ -5,7 +5,7 @@ internal import Dataflow
 internal import Foundation
 internal import Reading
 
-/// `dataprism describe`.
+/// `dataprism describe`, which writes the CREATE TABLE statement for a file, and shows how the file is read.
 package struct DescribeCommand: AsyncParsableCommand {
     package static let configuration = CommandConfiguration(
         commandName: "describe",

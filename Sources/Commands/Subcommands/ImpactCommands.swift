@@ -41,7 +41,7 @@ struct WhyCommand: AsyncParsableCommand {
     }
 }
 
-/// `dataprism plan`.
+/// `dataprism plan`, which predicts the effects of an outage.
 struct PlanCommand: AsyncParsableCommand {
     static let configuration: CommandConfiguration = CommandConfiguration(
         commandName: "plan", abstract: "Predicts the effects of an outage.",

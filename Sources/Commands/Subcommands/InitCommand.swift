@@ -3,7 +3,7 @@ internal import Cluster
 internal import Foundation
 internal import Log
 
-/// `dataprism init`.
+/// `dataprism init`, which makes the certificates, secrets and settings of a secured cluster.
 struct InitCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "init", abstract: "Makes the certificates, secrets and settings of a secured cluster.",

@@ -2,7 +2,7 @@ internal import ArgumentParser
 internal import Foundation
 internal import Glibc
 
-/// `dataprism login`.
+/// `dataprism login`, which logs in to a node, and saves the log-in for the other commands.
 struct LoginCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "login", abstract: "Logs in to a node, and remembers that for the other commands.",
@@ -20,7 +20,7 @@ struct LoginCommand: AsyncParsableCommand {
     @Argument(help: "The node (default: http://127.0.0.1:7070, or $DATAPRISM_URL).")
     var url: String?
 
-    /// As the other commands take it.
+    /// Accepts the URL as `--url` too, because the other commands take it in that way.
     @Option(name: .customLong("url"), help: .hidden)
     var urlOption: String?
 
@@ -87,7 +87,7 @@ struct LoginCommand: AsyncParsableCommand {
     }
 }
 
-/// `dataprism logout`.
+/// `dataprism logout`, which revokes and forgets the token that `dataprism login` has saved.
 struct LogoutCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "logout", abstract: "Revokes the token that dataprism login has remembered, and forgets it.",

@@ -1,7 +1,7 @@
 internal import ArgumentParser
 internal import Foundation
 
-/// `dataprism new`.
+/// `dataprism new`, whose subcommands create a project or a plug-in from a template.
 struct NewCommand: ParsableCommand {
     static let configuration: CommandConfiguration = CommandConfiguration(
         commandName: "new", abstract: "Creates a project or a plug-in.",

@@ -2,7 +2,7 @@ internal import Actors
 internal import ArgumentParser
 internal import Foundation
 
-/// `dataprism push`.
+/// `dataprism push`, which sends files or the standard input to a table.
 struct PushCommand: AsyncParsableCommand {
     static let configuration: CommandConfiguration = CommandConfiguration(
         commandName: "push", abstract: "Sends files or standard input to a table.",

@@ -2,7 +2,7 @@ internal import ArgumentParser
 internal import Coordination
 internal import Foundation
 
-/// `dataprism status`.
+/// `dataprism status`, which shows what a node is doing.
 struct StatusCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "status", abstract: "Shows what a node is doing.",

@@ -1,6 +1,6 @@
 internal import ArgumentParser
 
-/// `dataprism tail`.
+/// `dataprism tail`, which prints the changes of a table, a view or dead letters as they happen.
 struct TailCommand: AsyncParsableCommand {
     static let configuration: CommandConfiguration = CommandConfiguration(
         commandName: "tail", abstract: "Watches a table, a view or dead letters.",
@@ -22,7 +22,8 @@ struct TailCommand: AsyncParsableCommand {
     @Flag(help: "End after these rows.")
     var noFollow: Bool = false
 
-    /// It follows anyway, but fingers know `tail -f`.
+    /// This flag has no effect, because the command always follows. It is accepted because people are used to `tail
+    /// -f`.
     @Flag(name: .shortAndLong, help: .hidden)
     var follow: Bool = false
 

@@ -97,7 +97,7 @@ struct TokenTerms: ParsableArguments {
 }
 
 extension String {
-    /// As a constant or a name of SQL.
+    /// Quotes this text as a string constant or an identifier of SQL, depending on `mark`.
     fileprivate func quoted(by mark: Unicode.Scalar) -> String {
         "\(mark)\(replacingScalars { $0 == mark ? "\(mark)\(mark)" : nil })\(mark)"
     }

@@ -75,7 +75,7 @@ package final class Certificate {
         pointer = read
     }
 
-    /// A new one for `key`. Without an issuer, it is signed with that key.
+    /// Makes a new certificate for `key`. Without an issuer, the certificate is signed with that key.
     package init(
         name: String, use: Use, key: PrivateKey, days: Int, issuer: (certificate: Certificate, key: PrivateKey)?
     ) throws(CommandFailure) {
@@ -120,7 +120,7 @@ package final class Certificate {
         return digest != nil && X509_digest(pointer, digest, &hash, &count) == 1 ? Array(hash.prefix(Int(count))) : nil
     }
 
-    /// nil unless the subject has exactly one.
+    /// The subject's common name. It is nil unless the subject has exactly one.
     package var commonName: String? {
         let subject: OpaquePointer? = X509_get_subject_name(pointer)
         let index: Int32 = X509_NAME_get_index_by_NID(subject, NID_commonName, -1)

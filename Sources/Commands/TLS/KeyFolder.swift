@@ -2,13 +2,14 @@ internal import Binary
 internal import Coordination
 internal import Foundation
 
-/// The folder of `dataprism init`. It makes what is missing there, and replaces nothing but certificates and copies.
+/// The folder in which `dataprism init` keeps certificates, keys and secrets. The command creates the files that are
+/// missing there, and replaces nothing but certificates and copies.
 ///
 /// Nodes have an authority of their own. They accept each other by any certificate from it, so no client may have one.
 struct KeyFolder {
     struct Settings {
         var values: [(key: String, value: String)]
-        /// They are written as comments for a node that is alone.
+        /// The settings for a cluster. For a node that is alone, they are written as comments.
         var cluster: [(key: String, value: String)]
         var isCluster: Bool
     }
@@ -42,7 +43,7 @@ struct KeyFolder {
 
     func path(of host: String) -> String { "\(path)/hosts/\(host)" }
 
-    /// Those that have a folder.
+    /// Returns the names of the hosts that have a folder here.
     func hosts() throws -> [String] {
         let folder: String = "\(path)/hosts"
         guard FileManager.default.fileExists(atPath: folder) else { return [] }
@@ -80,7 +81,7 @@ struct KeyFolder {
         return true
     }
 
-    /// These aliases and those of earlier runs, so that a renewal loses none.
+    /// Returns these aliases together with those of earlier runs, so that a renewal loses none.
     private func keep(_ aliases: [String]) throws -> [String] {
         let file: String = "\(path)/aliases"
         let earlier: [Substring] = String(decoding: FileManager.default.contents(atPath: file) ?? Data(), as: UTF8.self)
@@ -134,7 +135,7 @@ struct KeyFolder {
         return try PrivateFile.read(path, "folder")
     }
 
-    /// So many random bytes, in hexadecimal.
+    /// Returns `count` random bytes, in hexadecimal.
     private static func random(_ count: Int) -> String {
         Hex.encode((0..<count).map { _ in UInt8.random(in: .min ... .max) })
     }

@@ -17,7 +17,7 @@ package struct PEMFile: Sendable, Equatable {
         self.init(option, path, bytes: try PrivateFile.read(path, option, isPrivate: isPrivate))
     }
 
-    /// At least one.
+    /// Returns the file's certificates. It throws if there is none.
     package func certificates() throws(ConfigurationFailure) -> [NIOSSLCertificate] {
         do {
             return try NIOSSLCertificate.fromPEMBytes(bytes)

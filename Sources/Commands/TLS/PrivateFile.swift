@@ -5,7 +5,7 @@ internal import Glibc
 
 /// Files of secrets, which only their owner may be able to read.
 package enum PrivateFile {
-    /// All authorities that a system trusts take a fifth of this.
+    /// The size limit of a file. A file with all authorities that a system trusts takes a fifth of this.
     private static let bytesMax: Int = 1 << 20
 
     /// The bytes of a small file that `option` names.

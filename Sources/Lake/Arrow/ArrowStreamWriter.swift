@@ -2,7 +2,7 @@ internal import CParquet
 package import Dataflow
 internal import Reading
 
-/// Makes a stream in Arrow's IPC format of batches of rows.
+/// Writes batches of rows as a stream in Arrow's IPC format.
 ///
 /// A column whose values do not all fit one of Arrow's types goes as its text. Each field names its SQL type in the metadata `sql_type`.
 package final class ArrowStreamWriter {

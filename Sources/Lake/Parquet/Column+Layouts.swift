@@ -2,7 +2,7 @@ package import Dataflow
 
 /// A column of arrays, with all their elements in one column.
 struct Lists {
-    /// One more than there are rows.
+    /// Where each row's elements begin, and where the last row's end. So there is one more offset than there are rows.
     var offsets: [Int32]
     let validity: Validity?
     var elements: Column

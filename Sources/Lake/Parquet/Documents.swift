@@ -1,9 +1,9 @@
 internal import Dataflow
 internal import Reading
 
-/// Values that are stored as their text: documents above all.
+/// Parses the values that Parquet files store as text, above all JSON documents, back into columns of their type.
 enum Documents {
-    /// So many texts are copied for the reader at once. They stay in the core's cache.
+    /// How many texts are copied for the reader at once. They are few enough to stay in the core's cache.
     private static let rowsAtOnce: Int = 128
 
     /// Whether a value of jsonb with this first byte is still its text (``SourceDecoder/keepDocumentsAsWritten()``).

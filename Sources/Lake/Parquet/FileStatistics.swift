@@ -7,7 +7,7 @@ package struct FileStatistics: Sendable, Codable {
     package var values: [Int: Int] = [:]
     package var nulls: [Int: Int] = [:]
     package var nans: [Int: Int] = [:]
-    /// In Iceberg's binary form.
+    /// The lower and upper bounds of each field, in Iceberg's binary form.
     package var lower: [Int: [UInt8]] = [:]
     package var upper: [Int: [UInt8]] = [:]
     /// Where the row groups begin.
@@ -18,7 +18,7 @@ package struct FileStatistics: Sendable, Codable {
 
     package init() {}
 
-    /// Only these bounds of whole numbers and times.
+    /// Makes statistics that have only these bounds, of integers and times.
     init(_ bounds: [Int: ClosedRange<Int64>], of fields: [LakeField]) {
         for field in fields {
             func bytes(_ value: Int64?) -> [UInt8]? {

@@ -4,7 +4,7 @@ package import Dataflow
 /// A column as Iceberg and Parquet have it. A type that they lack is stored as its text.
 package struct LakeField: Sendable, Hashable, Codable {
     package var name: String
-    /// Of its stored values.
+    /// The type of the values as they are stored.
     package let type: DataType
     /// nil unless it has decimals.
     package let digits: NumericModifier?

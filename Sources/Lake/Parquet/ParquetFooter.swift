@@ -9,7 +9,7 @@ package final class ParquetFooter: @unchecked Sendable {
             package let name: String
             /// Negative if it has none.
             package let id: Int
-            /// As SQL names it.
+            /// The field's type, as SQL names it.
             package let type: String
             /// A struct's members, a list's element, or a struct with a map's key and value.
             package let fields: [Field]
@@ -30,7 +30,7 @@ package final class ParquetFooter: @unchecked Sendable {
     private let footer: Owned
     package let outline: Outline
 
-    /// Something of the library's, until its last user is gone.
+    /// Owns an object of the Parquet library, and frees it when its last user is gone.
     private final class Owned {
         var pointer: OpaquePointer?
         private let free: @convention(c) (OpaquePointer?) -> Void

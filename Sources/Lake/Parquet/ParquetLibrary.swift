@@ -1,7 +1,7 @@
 internal import CParquet
 internal import Glibc
 
-/// Our shim of Arrow's library. It stays loaded.
+/// Loads the shared library that wraps Apache Arrow's Parquet code for Dataprism. Once loaded, it is never unloaded.
 package struct ParquetLibrary {
     let rows: dp_parquet
     let columns: dp_columns

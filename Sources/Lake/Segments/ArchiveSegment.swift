@@ -3,7 +3,7 @@ package import Dataflow
 /// A file of the archive: consecutive records of one partition. This is a stored format.
 package struct ArchiveSegment: Sendable, Hashable, Codable {
     package let partition: Int
-    /// Some may have no record.
+    /// The offsets that the segment covers. Some of them may have no record.
     package let offsets: Range<Int64>
     /// The size and the hash of its footer, which has the hashes of all else.
     package let footerBytes: Int
@@ -23,7 +23,7 @@ package struct ArchiveSegment: Sendable, Hashable, Codable {
     /// If it has a truncation of a table with a key: the offset below which that has removed all rows.
     package var swept: Int64?
 
-    /// It has all that a reader needs.
+    /// The name of the segment's file, which holds all that a reader needs to know of the segment.
     package var name: String {
         "\(Self.prefix(of: partition))\(offsets.lowerBound)-\(offsets.upperBound)-\(footerBytes)-\(hash).parquet"
     }
@@ -32,7 +32,7 @@ package struct ArchiveSegment: Sendable, Hashable, Codable {
 }
 
 extension ArchiveSegment {
-    /// nil for the name of any other file.
+    /// Parses the name of a segment's file. Returns nil for the name of any other file.
     package init?(name: String, bytes: Int) {
         let parts: [Substring] = name.split { !$0.isNumber }
         let numbers: [Int] = parts.prefix(4).compactMap { Int($0) }

@@ -12,7 +12,7 @@ struct DocumentParts: Sendable, Codable {
     private let hasObjects, hasArrays: Bool
     /// The size of its values without their members and elements, and with what they add to their parents.
     private let bytes: Int
-    /// In the order of an object's keys. The elements come last.
+    /// The parts below this path, in the order of an object's keys. The part for the elements of arrays comes last.
     private let children: [DocumentParts]
 
     /// Fewer rows are parsed quickly enough.
@@ -71,7 +71,7 @@ struct DocumentParts: Sendable, Codable {
         bytes = size + count * (8 + (name?.count ?? 0)) + 5 * elements.count
     }
 
-    /// Those that an eighth of a sample has.
+    /// Returns the keys that at least an eighth of a sample of the objects has.
     private static func commonKeys(of objects: [JSONB]) -> [[UInt8]] {
         let sample: [JSONB] = stride(from: 0, to: objects.count, by: objects.count / 256 | 1).map { objects[$0] }
         var counts: [[UInt8]: Int] = [:]

@@ -1,14 +1,15 @@
 internal import CZstd
 internal import Log
 
-/// What a replay needs of a group of records besides their columns. This is a stored format.
+/// The part of a group of archived records that their Parquet columns do not hold, and that a replay needs: their
+/// append times and marks, and the records that no row describes fully. This is a stored format.
 struct Frame: Sendable {
     enum Kind: Int32, BitwiseCopyable {
         /// Each record is one row of the file, which says all about it.
         case plain
-        /// It has a row, which does not say all: a deletion, say. The frame has the record.
+        /// The record has a row that does not describe it fully, such as a deletion. The frame holds the record.
         case shown
-        /// It has no row: a dead letter, a void record or a mark. The frame has the record.
+        /// The record has no row, because it is a dead letter, a void record or a mark. The frame holds the record.
         case hidden
     }
 
@@ -28,9 +29,9 @@ struct Frame: Sendable {
 
     var runs: [Run] = []
     var bytes: [UInt8] = []
-    /// Of the records that it has whole.
+    /// The lengths of the records that the frame holds whole.
     var lengths: [RecordSet.Lengths] = []
-    /// Of all records. Empty if none has one.
+    /// The place of each record in its request. It is empty if no record has a place.
     var places: [Int32] = []
 
     private static let runWords: Int = 5

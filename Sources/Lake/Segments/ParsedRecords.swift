@@ -2,14 +2,15 @@ internal import Dataflow
 internal import Log
 package import Reading
 
-/// Archived records whose values need no parsing. Their reader still judges each one, so it gets what the log would give.
+/// Archived records whose values are already in columns, and so need no parsing. The reader still applies the table's
+/// checks to each record, so it gets the same rows as from the log.
 package struct ParsedRecords: Sendable {
     package let offsets: Range<Int64>
     /// The mean size of a record.
     package let recordBytes: Int
     let wanted: WantedColumns
     let frame: Frame
-    /// nil for those that were not wanted.
+    /// The columns. Those that were not asked for are nil.
     let columns: [Column?]
 
     package struct Decoded {
@@ -17,7 +18,7 @@ package struct ParsedRecords: Sendable {
         package var batches: [SourceBatch] = []
         /// How far it has come. If that is short, it needs the next records as they came.
         package var end: Int64
-        /// As ``SourceDecoder/times``.
+        /// The range of the records' times, as in ``SourceDecoder/times``.
         package var times: (least: Int64, most: Int64) = (.max, .min)
     }
 
@@ -48,7 +49,7 @@ package struct ParsedRecords: Sendable {
         return frame.runs[low...]
     }
 
-    /// Of the first record from an offset on.
+    /// Returns the append time of the first record at or after the offset.
     package func appendTime(from offset: Int64) -> Int64? { runs(from: offset).first?.time }
 
     /// - Parameter range: at most ``Delta/rowsMax`` offsets of one schema version.

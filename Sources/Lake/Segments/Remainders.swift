@@ -2,7 +2,8 @@ internal import Dataflow
 internal import Glibc
 internal import Log
 
-/// Records without the texts that their rows have, so that a file has these once. This is a stored format.
+/// Encodes what is left of records once the texts that their rows already hold are cut out, so that an archive file
+/// stores each text only once. This is a stored format.
 ///
 /// A record is the length of its key (32 bits, −1 for none), the key, and parts. A part is a length (32 bits), so many bytes,
 /// and the number of the text column whose value follows (16 bits). The last part has −1 there.
@@ -16,7 +17,7 @@ struct Remainders {
         }
     }
 
-    /// They must outlive this.
+    /// The texts of the rows. Their memory must outlive this value.
     private let texts: [Text]
     private var cuts: [(start: Int, end: Int, text: Int16)] = []
 

@@ -45,14 +45,14 @@ package struct SegmentFile: Sendable {
         package let offsets: Range<Int64>
         /// The latest append time.
         package let newest: Int64
-        /// Its records, their bytes, and how many of their runs are not plain.
+        /// The number of the group's records, their bytes, and how many of their runs are not plain.
         let records, bytes, oddRuns: Int
-        /// Its ``Frame`` is in one of these two.
+        /// The group's ``Frame`` is either here, if it is small, or in a chunk of its own.
         let smallFrame: [UInt8]
         let frame: Chunk?
-        /// Empty if it has no rows. Then it is no row group of Parquet's.
+        /// The chunks of the group's columns. A group without rows has none, and is no row group in the Parquet file.
         let columns: [Chunk]
-        /// Its ``Remainders``.
+        /// The chunk with the group's ``Remainders``.
         let rest: Chunk
         /// By the place of a column: the texts of its least and its greatest value, and the parts of its documents.
         var extremes: [Int: [String]]?

@@ -2,7 +2,8 @@ package import Dataflow
 package import Log
 package import Reading
 
-/// Makes the file of an ``ArchiveSegment``. Its rows are those that the table accepts. All else lies between the row groups.
+/// Writes the Parquet file of an ``ArchiveSegment``. The file's rows are the records that the table accepts. Everything
+/// else that a replay needs is stored between the row groups (see ``Frame``).
 package final class SegmentWriter {
     private let partition: Int
     /// nil if no table reads the records.
@@ -12,14 +13,14 @@ package final class SegmentWriter {
     private var summary: SegmentFile.Summary
     private var oldest: Int64?
     private var swept: Int64?
-    /// Of the group that is being filled.
+    /// The offsets of the group that is being filled.
     private var offsets: Range<Int64>
     private var (frame, rest, rows): (Frame, [UInt8], [[Column]]) = (Frame(), [], [])
     private var (records, bytes, joinedParts): (Int, Int, Int) = (0, 0, 0)
 
     /// A reader holds a group or two for each partition, so they are small.
     private static let (groupRecords, groupBytes): (Int, Int) = (1 << 16, 8 << 20)
-    /// With more groups, the footer takes long to read.
+    /// The most groups in one file. With more, the footer would take long to read.
     private static let groupsMax: Int = 64
     /// A frame of up to this size is in the footer, which saves a request.
     private static let smallFrameBytes: Int = 1 << 10

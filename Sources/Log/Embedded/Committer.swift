@@ -2,7 +2,8 @@ import Threads
 import Glibc
 import Synchronization
 
-/// Group commit: only one thread writes. All waiting writes share a transaction, and so a sync.
+/// Writes to the embedded log by group commit. Only one thread writes, and all writes that are waiting share one SQLite
+/// transaction, and so one sync of the disk.
 ///
 /// Another thread copies the write-ahead log into the database while commits continue. Under steady load, this copy
 /// never reaches the end, and the log can start over only there. So if the log gets too long, the committer lets the

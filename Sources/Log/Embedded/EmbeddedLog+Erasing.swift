@@ -1,4 +1,4 @@
-/// The one exception to "records never change": a person's records are overwritten.
+/// Overwrites the records that an erasure names. This is the one exception to the rule that records never change.
 extension EmbeddedLog {
     /// Replaces the records of a stored batch by as many others. The former ones may stay in free pages and in the
     /// write-ahead log until ``scrub()``. Nothing happens if the batch was deleted meanwhile.

@@ -55,7 +55,7 @@ extension EmbeddedLog {
         try await cutFile()
     }
 
-    /// So many pages are moved in one transaction.
+    /// How many pages are moved in one transaction.
     private static let pagesAtOnce: Int64 = 512
 
     /// Moves the last pages into free ones.

@@ -9,7 +9,7 @@ package struct EmbeddedLogOptions: Sendable {
     }
 
     package var synchronous: Synchronous
-    /// Microseconds since 1970.
+    /// The log's clock, in microseconds since 1970.
     package var now: @Sendable () -> Int64
     /// How many appends may wait. Further ones are refused as busy.
     package var waitingMax: Int

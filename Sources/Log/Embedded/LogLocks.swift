@@ -19,7 +19,7 @@ final class LogLocks: @unchecked Sendable {
         /// Shared by all processes that use the log. Exclusive for a process that opens the log while no other uses it.
         case open
         case commit
-        /// For copying the write-ahead log into the database.
+        /// Held by the process that copies the write-ahead log into the database.
         case checkpoint
         /// Shared by the processes that lend the disk's reserve to a snapshot.
         case lending

@@ -3,7 +3,8 @@ import Glibc
 import Synchronization
 internal import Threads
 
-/// A thread with a limited queue of jobs. It is for calls that block, such as SQLite's.
+/// A thread that runs blocking calls, such as SQLite's, so that they do not block Swift's thread pool. Its queue of
+/// jobs is limited.
 final class LogThread<Job: Sendable>: Sendable {
     private let queue: JobQueue<Job>
 

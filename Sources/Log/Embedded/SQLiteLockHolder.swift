@@ -1,7 +1,7 @@
 import Glibc
 
-/// Finds the process that holds one of SQLite's locks, with the kernel's list of locks. It knows all processes, not
-/// only nodes.
+/// Finds the process that holds one of SQLite's locks, so that an error can name it. It reads the kernel's list of
+/// locks, which has all processes, not only nodes.
 ///
 /// SQLite locks single bytes of the file `-shm` (sqlite.org/walformat.html#locks): byte 120 for writing, and bytes 124
 /// to 127 for reading a state that is still in the write-ahead log.

@@ -1,8 +1,8 @@
 internal import CZstd
 internal import Synchronization
 
-/// zstd's working memory, kept from batch to batch: the system clears each new chunk, which costs more than a small
-/// batch itself.
+/// Keeps zstd's working memory from one batch to the next. The system clears newly allocated memory, which costs more
+/// than compressing a small batch.
 final class ZstdMemory: Sendable {
     static let compressing = ZstdMemory({ ZSTD_createCCtx() }, { ZSTD_freeCCtx($0) })
     static let decompressing = ZstdMemory({ ZSTD_createDCtx() }, { ZSTD_freeDCtx($0) })

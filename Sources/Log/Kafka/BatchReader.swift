@@ -8,7 +8,7 @@ final class BatchReader {
     private var time: Int64 = 0
     private var bytes: [UInt8] = []
     private var lengths: [RecordSet.Lengths] = []
-    /// Empty unless all records of the batch have one.
+    /// The records' places in their request. The list is empty unless all records of the batch have a place.
     private var places: [Int32] = []
     /// Whether it leaves out each void ``QuickRecord``.
     private let hasVoid: Bool

@@ -8,7 +8,7 @@ extension KafkaConsumer {
 
     static let uncleanElections: String = "unclean.leader.election.enable"
 
-    /// It returns, or fails with `topicExists`, once the brokers serve the topic.
+    /// Creates a topic. The call returns, or fails with `topicExists`, only once the brokers serve the topic.
     package func createTopic(
         _ name: String, partitions: Int, replicas: Int?, configuration: [String: String]
     ) async throws(LogError) {

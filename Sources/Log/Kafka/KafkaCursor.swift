@@ -44,7 +44,7 @@ package final class KafkaCursor: @unchecked Sendable {
     /// How many offsets lie behind another producer's open transaction, once all before it is read. It asks no broker.
     package var heldBack: Int64 { isCaughtUp ? max(0, highWatermark - position) : 0 }
 
-    /// As the last fetch had it.
+    /// The partition's high watermark, as the last fetch has reported it.
     private var highWatermark: Int64 {
         var low: Int64 = 0
         var high: Int64 = -1

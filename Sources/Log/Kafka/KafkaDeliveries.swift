@@ -36,7 +36,7 @@ package struct KafkaAppend: Sendable {
 package struct KafkaEnvelope: Sendable {
     /// nil leaves it to the append.
     package var partition: Int?
-    /// In microseconds since 1970. nil for the present time.
+    /// The record's timestamp, in microseconds since 1970. nil stands for the present time.
     package var time: Int64?
     package var headers: [KafkaHeader] = []
 

@@ -1,4 +1,5 @@
-/// The ends of tables' partitions that a log knows without asking the brokers. It is a value without I/O.
+/// Tracks the end offsets of tables' partitions, so that a log in Kafka need not ask the brokers for them before each
+/// epoch. It is a value without I/O.
 ///
 /// A transaction of this process moves them if it follows them without a gap: then nothing undecided lies below its records, and no other
 /// append is cut. Any other news is a *doubt*, after which the driver asks. See docs/decisions/0107-topic-to-topic.md.
@@ -6,7 +7,7 @@ package struct KafkaEndOffsets {
     private struct Commit {
         let producer: String
         let end: Int64
-        /// Until then, the next commit is expected.
+        /// The next commit is expected before this time.
         let expiry: ContinuousClock.Instant
     }
 
@@ -21,7 +22,7 @@ package struct KafkaEndOffsets {
     private var moved: [TopicPartition: Int64]?
     /// The ends of ordered appends that ``ends`` has not reached. No later ordered append may overtake them.
     private var unreached: [TopicPartition: Int64] = [:]
-    /// It grows with each doubt and each mark.
+    /// A counter that grows with each doubt and each mark.
     private var version: Int = 1
 
     /// The brokers confirm a commit before its partitions show it, and the next one often follows within this time.

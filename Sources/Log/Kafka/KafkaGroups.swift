@@ -2,7 +2,7 @@ internal import CRdkafka
 
 /// The offsets of consumer groups. Dataprism is never a member of one.
 extension KafkaConsumer {
-    /// By partition. Those without an offset are left out.
+    /// Returns the group's committed offset for each partition. Partitions without an offset are left out.
     package func offsets(ofGroup group: String, in topic: String, partitions count: Int) async throws(LogError) -> [Int:
         Int64]
     {

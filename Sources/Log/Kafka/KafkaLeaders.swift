@@ -1,10 +1,10 @@
 internal import CRdkafka
 
-/// A topic, as one broker knows it.
+/// What one broker reports about a topic and the leaders of its partitions.
 package struct KafkaTopicState: Sendable, Equatable {
     /// Another one for each topic that has had this name. nil if the brokers or librdkafka have no ids.
     package var id: String?
-    /// By number.
+    /// The topic's partitions, by their numbers.
     package var partitions: [Int: Partition] = [:]
 
     package struct Partition: Sendable, Equatable {

@@ -1,4 +1,4 @@
-/// Whether the brokers keep the log safe, and can do all that it needs.
+/// Checks that the brokers' settings cannot lose the log's records, and that the brokers allow all that the log needs.
 extension KafkaLog {
     /// The settings by which brokers delete records.
     private static let retentionSettings: [String] = ["cleanup.policy", "retention.ms", "retention.bytes"]

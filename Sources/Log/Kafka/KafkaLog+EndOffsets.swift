@@ -1,6 +1,7 @@
 internal import Synchronization
 
-/// What a log need not ask the brokers: the ends and the records of its own appends.
+/// Answers from memory what the log knows from its own appends, their end offsets and their records, so that it need
+/// not ask the brokers.
 extension KafkaLog {
     package var recentBatches: RecentBatches? { recent }
 

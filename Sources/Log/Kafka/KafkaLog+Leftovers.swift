@@ -70,7 +70,7 @@ extension KafkaLog {
         return Int64(Double(offsets) * Double(bytes) / Double(max(1, (first.last?.end ?? 0) - largest.value.earliest)))
     }
 
-    /// It is empty if the brokers or librdkafka know no ids of topics.
+    /// Returns Kafka's id of the topic. The id is empty if the brokers or librdkafka have no topic ids.
     package func identity(ofTopic name: String) async throws(LogError) -> String? {
         try await metadataClient.state(of: prefix + name).map { $0.id ?? "" }
     }

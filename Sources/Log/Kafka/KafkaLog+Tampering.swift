@@ -1,6 +1,7 @@
 internal import Synchronization
 
-/// Notices what others have done to a table's topic, where its offsets alone do not show it.
+/// Detects that somebody else has deleted, recreated or compacted a table's topic, in the cases where its offsets alone
+/// do not show that.
 extension KafkaLog {
     /// How long a reader relies on a topic's `cleanup.policy`. By default, Kafka's cleaner looks for work every 15 seconds.
     private static let policyLifetime: Duration = .seconds(10)

@@ -31,7 +31,7 @@ package final class KafkaLog: EventLog {
     let plain: KafkaPlainProducer
     /// For the records of epochs. If their broker hangs, other writes go on.
     let epochs: KafkaPlainProducer
-    /// The same for the records of sinks' batches.
+    /// The producer for the records of sinks' batches, which are written outside a transaction.
     let batches: KafkaPlainProducer
     let endOffsets = Mutex(KafkaEndOffsets())
     let recent = RecentBatches(cutsBatches: true)
@@ -40,7 +40,7 @@ package final class KafkaLog: EventLog {
     let register = Mutex(KafkaRegister())
     /// When the brokers last said that they do not compact a topic, by topic.
     let uncompacted = Mutex<[String: ContinuousClock.Instant]>([:])
-    /// That of new topics. nil for the brokers' default.
+    /// The replication factor of new topics. nil stands for the brokers' default.
     let replicas: Int?
 
     private struct Known {

@@ -1,12 +1,13 @@
 internal import CRdkafka
 internal import CXXHash
 
-/// A record that was read. While it is still there, so are all that came before it, unless they were deleted by age.
+/// Identifies a record that was read from Kafka, so that a reader can later check whether records were lost. While this
+/// record is still there, so are all before it, unless they were deleted by age.
 package struct KafkaSentinel: Sendable, Equatable {
     package var offset: Int64
     /// The epoch of the leader that took it. −1 if the brokers or librdkafka have no epochs.
     package var epoch: Int32
-    /// Of its time, key and value.
+    /// The hash of the record's time, key and value.
     package var hash: UInt64
 
     package init(offset: Int64, epoch: Int32, hash: UInt64) {
@@ -44,7 +45,7 @@ package enum KafkaLoss: Sendable, Equatable {
     case madeAnew
     /// The brokers have lost the records from this offset on. Others may have got their offsets.
     case truncated(at: Int64)
-    /// One of the last two.
+    /// The topic was either recreated or has lost records, and it is not known which.
     case replaced
 }
 

@@ -116,7 +116,7 @@ package final class KafkaProducer: Sendable {
         return try result.get()
     }
 
-    /// For threads that may block.
+    /// Appends and blocks until the result is known. Only a thread that may block can call this.
     func appendWaiting(_ appends: [KafkaAppend]) throws(LogError) -> [KafkaAppendOffsets] {
         let (done, result) = (Semaphore(), KafkaResult())
         submit(

@@ -1,7 +1,8 @@
 internal import CRdkafka
 internal import Synchronization
 
-/// The cursors of a log's readers. A reader may ask for any offset. If a cursor is there already, it continues.
+/// A pool of ``KafkaCursor``s for the readers of a log. A reader may ask for any offset. If a cursor is already at that
+/// offset, the read continues with it, and so uses what the cursor has fetched ahead.
 ///
 /// A consumer has one cursor for each partition, so several readers of a partition need several consumers.
 final class KafkaReaders: Sendable {
@@ -35,8 +36,8 @@ final class KafkaReaders: Sendable {
     private static let consumersMax = 4
     /// A cursor that nobody has used for this long stops reading ahead.
     private static let idle = Duration.milliseconds(300)
-    /// The same for one that is not at its partition's end. It asks the brokers for nothing once its queue is full, and
-    /// its reader may only be waiting for another partition.
+    /// The idle time for a cursor that is not at its partition's end. Such a cursor asks the brokers for nothing once
+    /// its queue is full, and its reader may only be waiting for another partition.
     private static let idleBehind = Duration.seconds(10)
     /// How long a fetch waits for records. A new cursor waits for the fetch that is under way.
     private static let wait: Duration = .milliseconds(20)
@@ -78,7 +79,8 @@ final class KafkaReaders: Sendable {
         return position
     }
 
-    /// A broker that has lost the lead says so, too.
+    /// Checks whether the offset is really outside the partition. A broker that has lost the lead reports the same
+    /// error.
     private func isOutOfRange(_ offset: Int64, _ partition: TopicPartition) async throws(LogError) -> Bool {
         let metadataClient = try KafkaConsumer(settings)
         if try await metadataClient.offsets([partition], at: .earliest)[partition] ?? 0 > offset { return true }

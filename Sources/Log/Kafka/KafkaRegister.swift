@@ -1,6 +1,7 @@
 internal import Synchronization
 
-/// What a log knows of its topics. It is the fold of a compacted topic, whose keys and values are texts. This is a stored format.
+/// Records which Kafka topics a log has made, adopted or read. It holds the newest value for each key of a compacted
+/// topic, whose keys and values are texts. This is a stored format.
 ///
 /// | key | value |
 /// | --- | --- |
@@ -11,7 +12,7 @@ internal import Synchronization
 struct KafkaRegister: Sendable {
     static let topic: String = "_dataprism.topics"
     static let unknownID: String = "?"
-    /// For a topic that was adopted on brokers without ids.
+    /// Stands for the id of a topic that was adopted on brokers that have no topic ids.
     static let anyID: String = "*"
 
     /// The id of the register's own topic, once it is known.
@@ -42,7 +43,7 @@ extension KafkaLog {
         return register.withLock { $0.values }
     }
 
-    /// nil removes a key.
+    /// Writes these entries to the register. A nil value removes its key.
     func register(_ entries: [(key: String, value: String?)]) async throws(LogError) {
         guard !entries.isEmpty else { return }
         var records = RecordSet()
@@ -60,7 +61,8 @@ extension KafkaLog {
         try await register([("own " + name, id ?? (isHandedOver ? KafkaRegister.anyID : KafkaRegister.unknownID))])
     }
 
-    /// So a topic is the log's own even if its maker dies before it knows the id.
+    /// Registers a topic before it is created. So the topic counts as the log's own even if its creator dies before it
+    /// learns the topic's id.
     func willCreate(_ name: String) async throws(LogError) {
         if name.hasPrefix(Self.ownPrefix), register.withLock({ $0.values["moved " + name] }) == nil { return }
         guard try await metadataClient.partitionCounts(of: prefix + name).isEmpty else { return }

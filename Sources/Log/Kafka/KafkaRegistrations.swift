@@ -52,6 +52,6 @@ struct KafkaRegistrations: Sendable {
 
     var ids: [String] { known.keys.sorted() }
 
-    /// Oldest first.
+    /// Returns the registrations of this writer, the oldest first.
     func registrations(of id: String) -> [Registration] { known[id] ?? [] }
 }

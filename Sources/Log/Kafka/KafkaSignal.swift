@@ -9,7 +9,7 @@ final class KafkaSignal: Sendable {
     }
 
     private let state = Mutex(State())
-    /// It is notified too.
+    /// Another signal that is notified whenever this one is.
     private let shared: KafkaSignal?
 
     init(with shared: KafkaSignal? = nil) { self.shared = shared }

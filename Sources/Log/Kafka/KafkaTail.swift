@@ -198,7 +198,7 @@ final class KafkaTail: @unchecked Sendable {
         if !isThere { throw late(topic, offset) }
     }
 
-    /// For threads that may block.
+    /// Blocks until the topic has been read up to the offset. Only a thread that may block can call this.
     func reachWaiting(_ topic: String, _ offset: Int64) throws(LogError) {
         let (done, result) = (Semaphore(), TailResult())
         wait(topic, offset) { found in

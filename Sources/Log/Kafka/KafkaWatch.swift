@@ -24,7 +24,7 @@ final class KafkaWatch: @unchecked Sendable {
 
     private static let shortest = Duration.milliseconds(1)
     private static let longest = Duration.milliseconds(50)
-    /// After this many failed looks, it stops waiting.
+    /// After this many failed requests for end offsets, the watch stops waiting for the reported offsets.
     private static let failuresMax = 20
     /// How long to listen while it waits for nothing.
     private static let idle = Duration.milliseconds(250)

@@ -1,6 +1,7 @@
 internal import Synchronization
 
-/// A writer of a log in Kafka. When its producer is spent, it creates another one.
+/// Appends to a log in Kafka in transactions, as one fenced writer. A ``KafkaProducer`` cannot be used again after a
+/// transaction that was not committed, so the writer then creates another producer.
 final class KafkaWriter: LogWriter {
     let id: String
     let epoch: Int64
@@ -16,7 +17,7 @@ final class KafkaWriter: LogWriter {
         var keys: Set<[String]> = []
         /// The topics that the producer has written, and their incarnations then.
         var written: [String: Int] = [:]
-        /// How many appends producers have.
+        /// How many appends have been handed to producers and have not ended.
         var running: Int = 0
         /// A producer that is being replaced. It finishes its appends before the next one fences it.
         var former: KafkaProducer?
@@ -117,7 +118,8 @@ final class KafkaWriter: LogWriter {
         }
     }
 
-    /// Appends with one key take turns. In one transaction, they would abort each other and all that is beside them.
+    /// Appends with the same idempotency key run one after the other. In one transaction, they would abort each other
+    /// and all other appends of that transaction.
     func append(_ appends: [PartitionAppend], idempotency: Idempotency?) async throws(LogError) -> AppendResult {
         guard let idempotency else { return try await write(appends, idempotency: nil) }
         let key = [idempotency.topic, idempotency.key]
@@ -234,7 +236,7 @@ final class KafkaPlainProducer: Sendable {
         try await producer().append(appends)
     }
 
-    /// For threads that may block.
+    /// Appends and blocks until the result is known. Only a thread that may block can call this.
     func appendWaiting(_ appends: [KafkaAppend]) throws(LogError) -> [KafkaAppendOffsets] {
         try producer().appendWaiting(appends)
     }

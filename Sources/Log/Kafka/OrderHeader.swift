@@ -12,7 +12,7 @@ struct OrderHeader {
     /// What it adds to a record, with the lengths of its name and its value.
     static let bytesMax: Int = 16
 
-    /// In microseconds since 1970.
+    /// The append time, in microseconds since 1970.
     let time: Int64
     let place: Int32?
 

@@ -1,4 +1,5 @@
-/// Makes a ``MovedLog``. Nobody can open that before ``finish()``.
+/// Writes the topics of a ``MovedLog`` when a log is moved or restored to Kafka. Nobody can open the new log before
+/// ``finish()`` has returned.
 package struct LogArrival: Sendable {
     private let kafka: KafkaLog
     private let head: MovedLog.Head

@@ -82,7 +82,7 @@ package struct RecordBundle: Sendable {
         if first < offsets.upperBound { try await close(at: offsets.upperBound) }
     }
 
-    /// A bundle must fit into one record of Kafka.
+    /// Splits a large batch, because a bundle must fit into one Kafka record.
     private static func chunks(of batch: RecordBatch) -> [RecordBatch] {
         guard batch.records.count > 1, batch.records.bytes.count + 12 * batch.records.count > contentBytes else {
             return [batch]

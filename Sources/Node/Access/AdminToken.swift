@@ -4,7 +4,8 @@ internal import Foundation
 internal import Glibc
 internal import Logging
 
-/// The file with the token of the user `admin`. It is read for each log-in, so whoever can write it can always get in.
+/// The file with the token of the built-in user `admin`. The node reads the file for each log-in, so whoever can write
+/// the file can always get in.
 struct AdminToken: Sendable {
     private static let bytesMin: Int = 16
 
@@ -39,7 +40,7 @@ struct AdminToken: Sendable {
     /// Comparing hashes takes no time that tells of the token.
     func accepts(_ secret: String) -> Bool { hash == Token.hash(of: secret) }
 
-    /// nil if the file is of no use.
+    /// The hash of the token. It is nil if the file is missing or has no valid token.
     var hash: String? {
         provide()
         do throws(ConfigurationFailure) {

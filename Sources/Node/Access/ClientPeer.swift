@@ -4,7 +4,7 @@ internal import NIOCore
 internal import NIOHTTP1
 internal import Synchronization
 
-/// Where a request comes from.
+/// Where a request comes from: the client's address and certificate, and whether a secret may travel on its connection.
 struct ClientPeer: Sendable {
     /// The client's IP address.
     var address: String
@@ -19,11 +19,11 @@ final class ClientConnection: Sendable {
     /// The connection whose requests this task answers.
     @TaskLocal static var current: ClientConnection?
 
-    /// Who has last logged in on it.
+    /// The client that has last logged in on this connection.
     let admission: Mutexed<Admission?> = Mutexed(nil)
 
     private let direct: ClientPeer
-    /// Empty unless the other end is one of them.
+    /// The trusted proxies. The list is empty unless the other end of this connection is such a proxy.
     private let proxies: [AddressRange]
     private let certificate: Mutex<(name: String, expires: Int)?> = Mutex(nil)
 

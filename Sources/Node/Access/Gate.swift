@@ -7,16 +7,17 @@ internal import Logging
 internal import NIOCore
 internal import Session
 
-/// A client that was let in. Its connection keeps this, so that the next request costs no hash.
+/// The result of a successful log-in. The client's connection keeps it, so that the next request needs no hash of a
+/// token or a password.
 struct Admission: Sendable {
     var client: Client
-    /// nil if no rule holds for it.
+    /// The client's rights. They are nil if nothing restricts the client.
     var rights: Rights?
-    /// The header and the certificate that it has shown.
+    /// The Authorization header and the certificate's name that the client has shown.
     fileprivate var proof: [String?] = []
-    /// The verifier that its password has fitted.
+    /// The stored verifier that the client's password has matched.
     fileprivate var verifier: String?
-    /// Microseconds since 1970.
+    /// When the admission expires, in microseconds since 1970.
     fileprivate var expires: Int64 = .max
     fileprivate(set) var connection: RoleUse.Share?
     /// The topics that it was allowed to push to with these rights, and whether also to delete rows.
@@ -48,7 +49,15 @@ extension Admission {
     }
 }
 
-/// Finds out who a client is. What it may do is for ``Rights`` to say.
+/// Authenticates the clients of all ports: it turns a token, a password or a certificate into an ``Admission``. What
+/// the client may then do is decided by its ``Rights``.
+///
+/// ``GateMiddleware`` asks the gate for each HTTP request, and ``PostgresAuthenticator`` for each PostgreSQL
+/// connection. An HTTP connection remembers its admission, so its credentials are checked again only when they or the
+/// policy change, or the admission expires.
+///
+/// While no user exists and the settings demand no log-in, the node is *open* and admits everybody. The token in the
+/// node's ``AdminToken`` file is checked without the log, so an administrator can get in when the log is down.
 final class Gate: Sendable {
     /// How long a connection goes on with the token of the node's file, before that is read again.
     static let adminTokenTime: Int64 = 2_000_000
@@ -65,7 +74,7 @@ final class Gate: Sendable {
     private let adminToken: AdminToken
     let providers: OpenIDVerifier
     private let passwords: PasswordCheck = PasswordCheck()
-    /// Makes the salts of unknown names, if the node's file cannot.
+    /// The secret from which the salts of unknown user names are made, if the admin token is not available for that.
     private let ownSecret: String = Token.make()
 
     init(_ runtime: any AccessService, _ use: RoleUse, _ settings: NodeSettings, _ logger: Logger) {
@@ -222,7 +231,7 @@ final class Gate: Sendable {
         do throws(CoordinationError) { return try await runtime.policy() } catch { throw Failure(error) }
     }
 
-    /// A user or token may have been made on another node a moment ago.
+    /// Returns the newest policy, because a user or a token may have been made on another node a moment ago.
     private func newest(_ known: Policy, _ acceptsOldRights: Bool) async -> Policy {
         if !acceptsOldRights { await runtime.readAccessUpdates() }
         return runtime.lastPolicy ?? known

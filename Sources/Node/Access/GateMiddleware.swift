@@ -76,7 +76,7 @@ extension NodeRequestContext {
     /// Who asks. Only the routes whose rule is ``RouteRule/nobody`` are reached without a log-in, and signed pushes.
     var client: Client { admission?.client ?? Client(.user(""), address: peer.address) }
 
-    /// nil if no rule holds for the client.
+    /// The client's rights. They are nil if nothing restricts the client.
     var rights: Rights? { admission?.rights }
 
     func allows(_ demand: Demand) -> Bool { admission.map { $0.rights?.allows(demand) != false } ?? false }

@@ -13,7 +13,7 @@ struct OpenIDKey: Sendable {
         fileprivate let kind: String
         fileprivate let digest: String?
 
-        /// Those with a public key.
+        /// The algorithms that use a public key.
         static let all: [Algorithm] =
             [("256", "P-256"), ("384", "P-384"), ("512", "P-521")].flatMap { bits, curve in
                 [("RS", "RSA"), ("PS", "RSA"), ("ES", curve)].map {
@@ -21,7 +21,7 @@ struct OpenIDKey: Sendable {
                 }
             } + ["EdDSA", "Ed25519"].map { Algorithm(name: $0, kind: "Ed25519", digest: nil) }
 
-        /// Those with a shared secret. Only the key of an application can be one.
+        /// The algorithms that use a shared secret. Only an application's key can be such a secret.
         static let shared: [Algorithm] = ["256", "384", "512"].map {
             Algorithm(name: "HS" + $0, kind: OpenIDKey.secretKind, digest: "SHA" + $0)
         }
@@ -45,7 +45,7 @@ struct OpenIDKey: Sendable {
     private let kind: String
     /// The only algorithm that the key is for, if it names one.
     private let algorithm: String?
-    /// Its SubjectPublicKeyInfo in DER, or the shared secret.
+    /// The public key as a SubjectPublicKeyInfo in DER, or the shared secret.
     private let encoded: [UInt8]
 
     init(_ key: SigningKey.PublicKey) {
@@ -136,7 +136,7 @@ private enum DER {
     static func identifier(_ content: [UInt8]) -> [UInt8] { value(6, content) }
     static func bits(_ content: [UInt8]) -> [UInt8] { value(3, [0] + content) }
 
-    /// Of a number without a sign.
+    /// Encodes an unsigned big-endian number as a DER integer.
     static func integer(_ number: ArraySlice<UInt8>) -> [UInt8] {
         let digits: [UInt8] = Array(number.drop { $0 == 0 })
         return value(2, (digits.first ?? 0x80 >= 0x80 ? [0] : []) + digits)

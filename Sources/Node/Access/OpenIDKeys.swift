@@ -7,8 +7,9 @@ internal import NIOCore
 internal import NIOHTTP1
 internal import NIOSSL
 
-/// The keys that one issuer signs with. They are fetched when a token needs them, but never more often than `pause`,
-/// whatever clients send. The addresses for the console's log-in come with them.
+/// The public keys with which one OpenID Connect issuer signs its tokens. They are fetched when a token needs them, but
+/// never more often than once in `pause`, whatever clients send. The addresses that the console's log-in needs are
+/// fetched with the keys.
 actor OpenIDKeys {
     struct CodeFlow {
         let logInAddress: String

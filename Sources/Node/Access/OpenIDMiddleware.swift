@@ -4,8 +4,9 @@ internal import Coordination
 internal import HTTPTypes
 internal import Hummingbird
 
-/// The node's part when people log in to the console through an identity provider, with a code and PKCE. The page keeps
-/// all state, so any node can answer each step. The node talks to the provider, because the page may not.
+/// Lets people log in to the web console through an identity provider, by OAuth's authorization code flow with PKCE.
+/// The page keeps all state of the flow, so any node can answer each step. The node sends the requests to the provider,
+/// because the page may talk only to its node.
 struct OpenIDMiddleware: RouterMiddleware {
     let verifier: OpenIDVerifier
     let runtime: any AccessService

@@ -73,7 +73,7 @@ struct OpenIDToken {
     /// The keys of an application have no ids, so the id that the token names does not count.
     func isSigned(byApplicationKey key: OpenIDKey) -> Bool { key.verifies(signature, of: signed, by: algorithm) }
 
-    /// Who the token stands for at this time, in seconds since 1970.
+    /// Returns who the token stands for at the time `now`, which is in seconds since 1970.
     func identity(of provider: IdentityProvider, now: Double) throws(OpenIDRefusal) -> OpenIDIdentity {
         guard let end: Double = (claims["exp"] as? NSNumber)?.doubleValue else {
             throw OpenIDRefusal(reason: "the token does not say when it expires (exp)")

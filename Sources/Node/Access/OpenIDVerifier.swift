@@ -9,9 +9,9 @@ internal import Synchronization
 struct OpenIDIdentity: Sendable {
     var provider: String
     var user: String
-    /// As the provider names them. They need not exist here.
+    /// The user's roles, as the provider names them. They need not exist in Dataprism.
     var roles: [String]
-    /// In microseconds since 1970.
+    /// When the token expires, in microseconds since 1970.
     var expires: Int64
     /// All claims of the token, as JSON.
     var claims: String
@@ -27,14 +27,14 @@ final class OpenIDVerifier: Sendable {
     private struct Verified {
         let provider: IdentityProvider
         let identity: OpenIDIdentity
-        /// In seconds since 1970.
+        /// When the token must be checked again, in seconds since 1970.
         let until: Double
     }
 
     private struct State {
         var issuers: [String: OpenIDKeys] = [:]
         var verified: [String: Verified] = [:]
-        /// Of the tokens in `verified`.
+        /// The total size of the tokens in `verified`.
         var bytes: Int = 0
     }
 

@@ -1,10 +1,11 @@
-/// Checks passwords, one at a time, and slows down those who guess. Parallel attempts gain nothing.
+/// Checks passwords one at a time, and makes a client wait after wrong ones. So a client that guesses gains nothing by
+/// parallel attempts.
 ///
 /// Failures count for a name from one address, and for the address. So nobody can lock out a user elsewhere.
 actor PasswordCheck {
     private struct Failures {
         var count: Int = 0
-        /// Until then, no attempt is checked.
+        /// No attempt is checked before this time.
         var end: ContinuousClock.Instant = .now
     }
 
@@ -16,7 +17,7 @@ actor PasswordCheck {
     private static let freeFailures: Int = 20
     private static let entriesMax: Int = 10_000
 
-    /// By the address, or by the address and the name.
+    /// The recent failures. A key is either an address, or an address and a user's name.
     private var failures: [[String]: Failures] = [:]
 
     func accepts(_ user: String, from address: String, _ isRight: @Sendable () -> Bool) async throws(Failure) -> Bool {

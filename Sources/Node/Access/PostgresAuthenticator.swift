@@ -6,7 +6,8 @@ internal import NIOSSL
 internal import Postgres
 internal import Session
 
-/// Leads PostgreSQL's clients through the same ``Gate`` as HTTP's.
+/// Authenticates PostgreSQL's clients. It asks the same ``Gate`` as the HTTP server does, so both ports follow the same
+/// rules.
 struct PostgresAuthenticator: Authenticator {
     /// Whoever logs in under this name gives a token as the password.
     private static let tokenUser: String = "token"

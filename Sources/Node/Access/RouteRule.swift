@@ -1,6 +1,7 @@
 internal import Coordination
 
-/// What a route needs, once the node asks for log-ins.
+/// What a client needs in order to use an HTTP route, once the node asks for log-ins. ``GateMiddleware`` enforces the
+/// rule.
 enum RouteRule: String, Sendable {
     case nobody = "nothing"
     /// The route asks for the rights on the relations that it touches.

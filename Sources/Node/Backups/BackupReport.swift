@@ -2,7 +2,7 @@ internal import Commands
 internal import Coordination
 internal import Foundation
 
-/// What a command says of a backup, as lines or as one JSON object.
+/// The report that a backup command prints, either as lines of text or as one JSON object.
 struct BackupReport {
     private let backup: Backup
     private var members: [(name: String, value: JSON)]

@@ -15,7 +15,7 @@ struct Backup: Codable {
         var file: String { hash + ".records" }
     }
 
-    /// It is 2 with ``topics``, whose files an earlier release would delete.
+    /// The version of the format. It is 2 if the backup has ``topics``, whose files an earlier release would delete.
     var format = 1
     var number: Int
     /// Microseconds since 1970.
@@ -53,7 +53,7 @@ struct Backup: Codable {
 
         /// See ``StoredLog/identity(ofTopic:)``.
         var id: String?
-        /// By partition.
+        /// The end offset of each partition.
         var ends: [Int64] = []
         var files: [[File]] = []
     }

@@ -6,7 +6,10 @@ internal import Foundation
 internal import Log
 internal import Logging
 
-/// Makes one backup. It copies only what the backup before it lacks.
+/// Makes one backup of a log and its snapshots in a ``BackupStore``. It copies only what the previous backup lacks.
+///
+/// A command calls ``write(keeping:)``, and then ``note(_:)`` to tell the nodes. A backup is listed only after all its
+/// files are stored and a check has shown that a node would start on it.
 struct BackupWriter {
     struct Outcome {
         var backup: Backup
@@ -56,7 +59,7 @@ struct BackupWriter {
         return outcome
     }
 
-    /// Tells the nodes, for `dataprism.backups`. The backup counts without that.
+    /// Records the backup in the log, so that `dataprism.backups` shows it. The backup is valid even if this fails.
     func note(_ made: Outcome) async {
         let backup: Backup = made.backup
         let note: BackupNote = BackupNote(
@@ -73,7 +76,7 @@ struct BackupWriter {
         }
     }
 
-    /// A bucket has no locks.
+    /// Only a folder can be locked against a second backup, because a bucket has no locks.
     private func lock() throws -> LockFile? {
         guard store.records.bucket == nil else { return nil }
         do {
@@ -109,7 +112,7 @@ struct BackupWriter {
         return outcome
     }
 
-    /// The brokers keep the records. They have no copy of the snapshots.
+    /// Backs up a log in Kafka. The brokers keep its records, but they have no copy of its snapshots.
     private func write(_ log: any StoredLog, _ before: Backup?, hasRecords: Bool) async throws -> Outcome {
         guard try await log.topics().contains(where: { StartCheck.topics[0]($0.name) }) else {
             throw ConfigurationFailure("log: no log found in \(settings.log.place); check the prefix")

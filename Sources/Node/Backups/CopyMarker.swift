@@ -1,19 +1,19 @@
 internal import Actors
 internal import Foundation
 
-/// The file `copy` beside a log that was made of another one. The first node that starts there acts on it
-/// (``LogOpening``).
+/// The file `copy`, which marks a log as a restore or a copy of another log. The first node that starts on that log
+/// finds the marker and acts on it (see ``LogOpening``).
 struct CopyMarker {
     enum Kind: String {
-        /// It takes the place of the original, on which no node runs any more.
+        /// The log takes the place of its original, on which no node runs any more.
         case moved
         /// No node used the original during the copy, but one may do so again.
         case copied
         /// The original may have gone on since.
         case restored
-        /// It is only for trying a backup.
+        /// The log was restored only to test a backup.
         case drill
-        /// It was made of a snapshot alone.
+        /// The log was bootstrapped from a snapshot alone.
         case founded
     }
 

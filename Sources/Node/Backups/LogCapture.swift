@@ -4,7 +4,8 @@ internal import Connectors
 internal import Coordination
 internal import Log
 
-/// An embedded log and its snapshots at one moment, copied while nodes go on. See ``LogSource`` for the rounds.
+/// Copies an embedded log and its snapshots as they were at one moment, while nodes go on using them. ``LogSource``
+/// explains why that takes several rounds.
 struct LogCapture {
     let cut: LogImage
     let check: StartCheck

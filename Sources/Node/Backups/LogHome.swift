@@ -5,14 +5,17 @@ internal import Coordination
 internal import Foundation
 internal import Log
 
-/// What a log knows of itself: whether it is a copy, where its snapshots are, and what must not run. It is the last
-/// record of `_dataprism.home`, as JSON. Earlier releases pass over that topic.
+/// The facts that a log stores about itself: whether it is a copy or has moved, where its snapshots are, and which
+/// sinks, sources and log-ins must stay off. They keep a restored or copied log from interfering with its original,
+/// which may still run.
+///
+/// The value is the last record of the topic `_dataprism.home`, as JSON. Earlier releases ignore that topic.
 struct LogHome: Codable, Equatable {
     /// What stays stopped in a restored or copied log until an operator resumes it.
     struct Held: Codable, Equatable {
         /// The last epoch that the log had when it was restored.
         var epoch: Epoch
-        /// Their names, by their places in the order of creation.
+        /// The names of the held sinks and sources, by their positions in the order of creation.
         var sinks: [Int64: String]
         var sources: [Int64: String]
         /// See ``ControlState/holdableTargets``.
@@ -65,15 +68,16 @@ struct LogHome: Codable, Equatable {
     var mark: String?
     /// What follows the identity in the name of the folder below `--snapshots`. Each copy has its own.
     var ending = ""
-    /// The endings of the logs that this was copied from, the last first, until their snapshots are taken over.
+    /// The values of `ending` of the logs that this log was copied from, the latest first. They are kept until those
+    /// logs' snapshots are taken over.
     var inherited: [String] = []
     /// Where nodes were told to keep snapshots, the likeliest first. The folder beside the log is not listed.
     var places: [String] = []
-    /// For places in buckets, the server that the nodes ask.
+    /// For each place of snapshots that is in a bucket, the server that the nodes use.
     var servers: [String: String] = [:]
     var isDrill = false
     var held: Held?
-    /// Where the log goes on. Its nodes stop, and none starts here any more.
+    /// The place to which the log has moved. Once this is set, its nodes stop, and no node starts here any more.
     var movedTo: String?
     /// Kafka has no locks that would show a node. So a command sets this, and any node that runs removes it.
     var asksForNodes: Bool?
@@ -89,7 +93,7 @@ struct LogHome: Codable, Equatable {
         return try await last(in: log)
     }
 
-    /// For a log that has the topic.
+    /// Reads the newest value. The log must have the topic.
     static func last(in log: any EventLog) async throws -> LogHome? {
         try decode(try await log.last(1, of: partition).last?.records.records.last?.value)
     }

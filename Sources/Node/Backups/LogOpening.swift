@@ -25,7 +25,7 @@ struct LogOpening {
     private static let timeout = Duration.seconds(5)
 
     enum Purpose {
-        /// With what the node's data directory knows of its log.
+        /// A node opens the log. ``KnownLog`` says which log its data directory belongs to.
         case node(KnownLog, readAheadBytes: Int)
         /// A command that writes snapshots where the nodes keep them.
         case snapshots
@@ -152,7 +152,7 @@ struct LogOpening {
         await notePlace(place, stored)
     }
 
-    /// A node must start on a full disk too.
+    /// Writes ``home`` to the log. A failure is only logged, because a node must start on a full disk too.
     private func noteOriginal() async {
         do { try await home.write(to: log) } catch {
             logger.warning(

@@ -4,9 +4,9 @@ internal import Connectors
 internal import Coordination
 internal import Log
 
-/// Makes a log in Kafka of another log, or of a backup.
+/// Creates a new log in Kafka, and fills it with the records of another log or of a backup.
 struct LogTransfer {
-    /// Those of the new log's nodes.
+    /// The settings that the new log's nodes will have.
     private let settings: NodeSettings
 
     init(to settings: NodeSettings) throws {
@@ -107,7 +107,7 @@ extension StoredLog {
 }
 
 extension [TopicPartition: PartitionBounds] {
-    /// By topic.
+    /// The end offsets of each topic, in the order of its partitions.
     var ends: [String: [Int64]] {
         sorted { $0.key < $1.key }.reduce(into: [:]) { $0[$1.key.topic, default: []].append($1.value.end) }
     }

@@ -2,7 +2,8 @@ internal import Actors
 internal import Coordination
 internal import Log
 
-/// Finds the files of the snapshots that a log keeps, reads all of each, and copies them if there is a target.
+/// Finds the files of the snapshots that a log keeps, and reads each one completely. If there is a target, it also
+/// copies them there.
 ///
 /// Nodes may delete files meanwhile. So it is given the log's list again and again, and reads only what is new.
 struct SnapshotFiles {

@@ -6,7 +6,8 @@ internal import Reading
 internal import SQL
 internal import Session
 
-/// An alert in one run of a case. It writes its table as the driver would, by the case's clock.
+/// Evaluates an alert during one run of a test case. It writes the alert's table as a running node would, but by the
+/// case's clock.
 struct CaseAlert {
     struct Plan: Sendable {
         let name: String
@@ -23,7 +24,7 @@ struct CaseAlert {
     }
 
     let plan: Plan
-    /// Those that are pending or firing.
+    /// The alert's rows that are pending or firing.
     private var rows: [String: Row] = [:]
 
     init(_ plan: Plan) { self.plan = plan }
@@ -79,7 +80,7 @@ struct CaseAlert {
         return records
     }
 
-    /// With the table's first columns.
+    /// Makes a record that has these values in the first columns of the alert's table.
     private func record(_ texts: [String?], _ times: [Int64?]) throws -> [UInt8] {
         let cells: [String?] = texts + times.map { $0.map { TextFormat.string(.timestamptz($0)) } }
         return try CasePlan.record(of: plan.table, cells.enumerated().map { ($0, $1) })

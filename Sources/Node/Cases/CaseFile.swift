@@ -102,7 +102,7 @@ struct CaseFile {
             ? name : ((path as NSString).deletingLastPathComponent as NSString).appendingPathComponent(name)
     }
 
-    /// Those of the case that is being read.
+    /// The steps of the case that is being read.
     private var steps: [Step] {
         _read { yield cases.last?.steps ?? common }
         _modify {

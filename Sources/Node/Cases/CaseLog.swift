@@ -1,7 +1,8 @@
 internal import Log
 internal import Synchronization
 
-/// The records of a case, in memory. Each topic has one partition. Workers only read it.
+/// The event log of a test case, in memory. Each topic has one partition. The case adds the records, and workers only
+/// read them.
 final class CaseLog: EventLog {
     private let batches: Mutex<[String: [RecordBatch]]> = Mutex([:])
     private static let refusal: LogError = LogError(.closed, "the log of a test case can only be read")

@@ -11,10 +11,11 @@ internal import Session
 internal import Session
 internal import SystemTables
 
-/// A case whose names and values were checked against its pipeline.
+/// A test case that is ready to run. It is made from a case of a ``CaseFile``, whose names and values are checked
+/// against the pipeline's catalog. ``CaseRun`` carries out its steps.
 struct CasePlan: Sendable {
     enum Step: Sendable {
-        /// Microseconds since 1970.
+        /// Sets the clock to this time, in microseconds since 1970.
         case clock(Int64)
         case records(RecordSet, topic: String)
         case expect(Expectation)
@@ -23,7 +24,7 @@ struct CasePlan: Sendable {
     struct Expectation: Sendable {
         let line: Int
         let subject: String
-        /// nil for a sink. It has the rows that its changes add up to.
+        /// The query that gives the actual rows. It is nil for a sink, whose rows are the sum of its changes.
         let query: QueryPlan?
         let relations: [RelationID]
         /// The places and names of the columns that are compared.
@@ -34,7 +35,7 @@ struct CasePlan: Sendable {
     let name: String
     let catalog: Catalog
     private(set) var steps: [Step] = []
-    /// Those that its expectations depend on.
+    /// The alerts that the case's expectations depend on.
     private(set) var alerts: [CaseAlert.Plan] = []
 
     /// Until a case sets the clock, it is the year 2100. So no record is too far ahead.

@@ -3,16 +3,17 @@ internal import Commands
 internal import Dataflow
 internal import Foundation
 
-/// Whether a case has passed in all ways, and if not, what differs.
+/// Runs a test case in each ``CaseRun/Mode``, and holds the outcome: whether the case has passed, and if not, which
+/// rows differ. The first mode that fails ends the test.
 struct CaseResult {
     let name: String
     let path: String
     let line: Int
     private(set) var seconds: Double = 0
-    /// One line, and then the tables. Empty if it has passed.
+    /// The report of a failure: one line, and then the tables of differences. It is empty if the case has passed.
     private(set) var report: [String] = []
 
-    /// A table of differences shows so many rows.
+    /// The most rows that a table of differences shows.
     private static let rowsMax: Int = 50
 
     init(_ plan: CasePlan, path: String, line: Int, store: SnapshotStore) async {
@@ -84,7 +85,7 @@ struct CaseResult {
 
     // MARK: JUnit
 
-    /// A suite for each file.
+    /// Returns the results as JUnit XML, with a test suite for each file.
     static func junit(_ results: [CaseResult]) -> String {
         func counts(_ some: [CaseResult]) -> String {
             let seconds: String = String(format: "%.3f", some.reduce(0) { $0 + $1.seconds })

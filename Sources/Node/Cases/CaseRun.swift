@@ -5,9 +5,10 @@ internal import Foundation
 internal import Log
 internal import SQL
 
-/// Runs a case in one way, and finds the rows that it has at each expectation.
+/// Runs a test case in one ``Mode``, and collects the actual rows at each of the case's expectations. ``CaseResult``
+/// compares them with the expected rows.
 struct CaseRun {
-    /// By the law, all give the same rows.
+    /// How the records are fed to the workers. A pipeline must give the same rows in all modes.
     enum Mode: String, CaseIterable {
         case batch = "in one batch"
         case rowByRow = "row by row"
@@ -91,7 +92,7 @@ struct CaseRun {
         }
     }
 
-    /// Larger inputs go in so many epochs, because each takes its time.
+    /// The most epochs into which an input is split, because each epoch takes time.
     private static let epochsMax: Int = 1_000
 
     private static func parts(of records: RecordSet, _ way: Mode) -> [RecordSet] {

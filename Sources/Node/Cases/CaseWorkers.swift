@@ -5,10 +5,11 @@ internal import Coordination
 internal import Dataflow
 internal import Log
 
-/// One run of a case: a replay of a log that grows between its steps. No connector runs and no clock ticks.
+/// The workers that compute the views during one run of a test case. They replay a log that grows between the case's
+/// steps. No connector runs, and the clock moves only when the case sets it.
 final class CaseWorkers {
     let log: CaseLog = CaseLog()
-    /// Microseconds since 1970. It takes effect with the next step.
+    /// The case's clock, in microseconds since 1970. A new time takes effect with the next step.
     var clock: Int64 = CasePlan.firstClock
     /// The relations whose operators run.
     let relations: [Relation]

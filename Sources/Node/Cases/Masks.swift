@@ -1,6 +1,7 @@
 internal import Dataflow
 
-/// Replaces values by made-up ones. Equal values get the same one in all columns, so joins and groups still work.
+/// Replaces real values by made-up ones when a test case is recorded. Equal values get the same replacement in all
+/// columns, so joins and groups still work.
 ///
 /// They are numbered in the order in which they come. So nothing leads back to the real ones, as a hash would.
 struct Masks {

@@ -112,7 +112,8 @@ struct ClusterDirectory {
         }
     }
 
-    /// A process frees its lock a moment before it ends. A zombie has ended.
+    /// Whether the process still runs. Its lock does not show that, because a process frees the lock a moment before it
+    /// ends. A zombie counts as ended.
     private static func isAlive(_ pid: pid_t) -> Bool {
         guard let status: Data = FileManager.default.contents(atPath: "/proc/\(pid)/status") else { return false }
         return !String(decoding: status, as: UTF8.self).contains("\nState:\tZ")

@@ -6,7 +6,8 @@ internal import Logging
 internal import NIOPosix
 internal import ServiceLifecycle
 
-/// Connects this node to the others: calls, gossip and exchange edges share one transport.
+/// Connects this node to the other nodes of its cluster. Remote calls, gossip and the exchange of rows share one
+/// transport.
 ///
 /// Create the node runtime with it. The link starts to work with ``run(_:)``.
 final class ClusterLink: Sendable {

@@ -31,7 +31,7 @@ struct ClusterSettings: Sendable {
         var tlsKey: String?
         var tlsCA: String?
 
-        /// With what the other places say where no flag is given.
+        /// Returns these flags, with the missing values taken from the environment or the configuration file.
         func completed(from places: SettingSources) async throws -> Flags {
             try await Flags(
                 name: places.text("name", name), listen: places.text("listen", listen),

@@ -2,7 +2,8 @@ internal import Commands
 internal import Coordination
 internal import Foundation
 
-/// The node processes that `cluster up` has started, on loopback.
+/// Starts, watches and stops the node processes of `dataprism cluster up`. They all listen on this machine's loopback
+/// address.
 final class LocalCluster: Sendable {
     struct Child: Sendable {
         var name: String

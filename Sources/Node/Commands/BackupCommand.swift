@@ -6,7 +6,7 @@ internal import Foundation
 internal import Log
 internal import Logging
 
-/// `dataprism backup`.
+/// `dataprism backup`, whose subcommands back up a log with its snapshots, and restore it.
 struct BackupCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "backup", abstract: "Backs up a log with its snapshots, and restores it.",
@@ -33,7 +33,7 @@ struct BackupCommand: AsyncParsableCommand {
         @Flag(help: "Print JSON lines instead of text.") var json = false
         @OptionGroup var plugins: PluginFlags
 
-        /// It also loads the plug-ins, because the catalog may name their connectors.
+        /// Returns the settings. This also loads the plug-ins, because the catalog may name their connectors.
         func settings() async throws -> NodeSettings {
             let settings: NodeSettings = try await NodeSettings.load(
                 NodeSettings.Flags(

@@ -4,7 +4,7 @@ internal import Releases
 internal import SQL
 internal import Session
 
-/// `dataprism history`.
+/// `dataprism history`, which shows who has changed which definition, and can release an earlier definition again.
 struct HistoryCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "history", abstract: "Shows who has changed which definition, and releases a former one again.",
@@ -195,7 +195,7 @@ extension OrderedRow {
         return cause == "release" ? "release \(number)" : "rollback of \(number)"
     }
 
-    /// In whole seconds.
+    /// The time of the change, cut to whole seconds.
     fileprivate var time: String { String(self["time"]?.prefix(19) ?? "") }
 
     fileprivate var hasUncommittedEdits: Bool { self["uncommitted_edits"] == "true" }

@@ -4,7 +4,7 @@ internal import Foundation
 internal import Log
 
 extension LogCommand {
-    /// `dataprism log accept-loss`.
+    /// `dataprism log accept-loss`, which repairs a damaged log by giving up the records that cannot be read.
     struct AcceptLoss: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "accept-loss", abstract: "Repairs a damaged log by giving up what cannot be read.",

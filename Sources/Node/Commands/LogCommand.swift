@@ -5,7 +5,7 @@ internal import Foundation
 internal import Log
 internal import Reading
 
-/// `dataprism log`.
+/// `dataprism log`, whose subcommands read, append to and repair an event log.
 struct LogCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "log", abstract: "Reads, appends to and repairs an event log.",

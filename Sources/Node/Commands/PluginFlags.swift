@@ -32,7 +32,7 @@ struct PluginFlags: ParsableArguments {
         paths.flatMap { ["--plugins", $0] } + given.flatMap { ["--\($0)", $1] }
     }
 
-    /// For commands without a node's settings. Returns the paths.
+    /// Loads the plug-ins for a command that has no ``NodeSettings``, and returns their paths.
     @discardableResult
     func load(with projects: [Project?] = []) throws(ConfigurationFailure) -> [String] {
         let listed: String = ProcessInfo.processInfo.environment["DATAPRISM_PLUGINS"] ?? ""

@@ -5,7 +5,7 @@ internal import Dataflow
 internal import Foundation
 internal import SQL
 
-/// `dataprism test record`.
+/// `dataprism test record`, which prints a test case that is made of a running node's records.
 struct RecordCaseCommand: AsyncParsableCommand {
     static let configuration: CommandConfiguration = CommandConfiguration(
         commandName: "record", abstract: "Prints a case that is made of a running node's records.",
@@ -104,7 +104,7 @@ struct RecordCaseCommand: AsyncParsableCommand {
         (names ?? mask).contains { $0 == column.name || $0 == "\(table.name).\(column.name)" }
     }
 
-    /// A misspelt mask must not let the real values through.
+    /// Checks the flags against the tables, so that a misspelt mask cannot let the real values through.
     private func check(_ tables: [Relation]) throws(ConfigurationFailure) {
         let names: String = tables.map(\.name).joined(separator: ", ")
         guard (1...Self.limitMax).contains(limit) else {

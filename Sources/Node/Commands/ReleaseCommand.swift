@@ -4,7 +4,7 @@ internal import Releases
 internal import SQL
 internal import Session
 
-/// `dataprism release`.
+/// `dataprism release`, whose subcommands are the steps that change a running pipeline without downtime.
 struct ReleaseCommand: AsyncParsableCommand {
     static let configuration: CommandConfiguration = CommandConfiguration(
         commandName: "release", abstract: "Changes a running pipeline without downtime.",
@@ -23,7 +23,7 @@ struct ReleaseCommand: AsyncParsableCommand {
             Finish.self,
         ])
 
-    /// Of a release that the gate has blocked.
+    /// The exit code for a release that the gate has blocked.
     private static let blocked: ExitCode = ExitCode(3)
 
     private static func describe(_ name: String, _ abstract: String, _ examples: String...) -> CommandConfiguration {

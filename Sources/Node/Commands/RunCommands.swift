@@ -10,7 +10,7 @@ internal import RecordedCalls
 internal import SQL
 internal import Session
 
-/// `dataprism dev`.
+/// `dataprism dev`, which runs a project or an SQL file on one node, and shows its views.
 struct DevCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "dev", abstract: "Runs a project or an SQL file, and shows its views.",
@@ -74,7 +74,7 @@ struct DevCommand: AsyncParsableCommand {
     }
 }
 
-/// `dataprism node`.
+/// `dataprism node`, which runs a node with the pipeline that its log holds.
 struct NodeCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "node", abstract: "Runs a node with the pipeline that its log holds.",
@@ -146,7 +146,7 @@ struct NodeCommand: AsyncParsableCommand {
     }
 }
 
-/// `dataprism run`.
+/// `dataprism run`, which runs a pipeline over sources that end, and stops when all is done.
 struct RunCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "run", abstract: "Runs a pipeline over sources that end, and stops when all is done.",

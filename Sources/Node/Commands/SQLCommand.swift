@@ -2,7 +2,7 @@ internal import ArgumentParser
 internal import Commands
 internal import Session
 
-/// `dataprism sql`.
+/// `dataprism sql`, which runs statements on a node, or opens an interactive console.
 struct SQLCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "sql", abstract: "Runs SQL on a node. Opens a console if you give neither -c nor -f.",

@@ -4,7 +4,8 @@ internal import Coordination
 internal import Foundation
 internal import Log
 
-/// `dataprism snapshot`: what a start begins from instead of the whole log.
+/// `dataprism snapshot`, whose subcommands manage snapshots. A snapshot saves the state of all views, so that a node
+/// can start without replaying the whole log.
 struct SnapshotCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "snapshot", abstract: "Manages snapshots, which make starts fast.",

@@ -4,7 +4,8 @@ internal import Commands
 internal import Foundation
 internal import Log
 
-/// `dataprism standby`.
+/// `dataprism standby`, which keeps copies of the backups and the archive in another region, and can make a cluster of
+/// them.
 struct StandbyCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "standby",

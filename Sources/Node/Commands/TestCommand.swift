@@ -5,7 +5,7 @@ internal import Commands
 internal import Dataflow
 internal import Foundation
 
-/// `dataprism test`.
+/// `dataprism test`, which runs a pipeline's test cases in this process, without a server.
 struct TestCommand: AsyncParsableCommand {
     static let configuration: CommandConfiguration = CommandConfiguration(
         commandName: "test", abstract: "Runs test cases. It needs no server.",

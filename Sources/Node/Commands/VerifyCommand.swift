@@ -7,7 +7,7 @@ internal import Log
 internal import NIOCore
 internal import SQL
 
-/// `dataprism verify`.
+/// `dataprism verify`, which checks views and sinks, a log, a snapshot or a backup.
 struct VerifyCommand: AsyncParsableCommand {
     static let configuration: CommandConfiguration = CommandConfiguration(
         commandName: "verify", abstract: "Checks views and sinks, a log, a snapshot or a backup.",

@@ -8,11 +8,12 @@ internal import Foundation
 internal import Log
 internal import Plugins
 
-/// A node's settings. They come from flags, else from the environment (`DATAPRISM_…`), else from the configuration
-/// file, else from the defaults.
+/// The checked settings of a node. Each comes from the first of these that has it: a flag, the environment
+/// (`DATAPRISM_…`), the configuration file, the default. A command builds the settings from its ``Flags``, and passes
+/// them to ``NodeAssembly``.
 struct NodeSettings: Sendable {
     var data: String
-    /// By default it lies below the data directory.
+    /// Where the event log is. By default it lies below the data directory.
     var log: LogLocation
     var host: String
     var port: Int
@@ -37,7 +38,7 @@ struct NodeSettings: Sendable {
     var proxies: [AddressRange] = []
     /// Set if the node speaks TLS with clients.
     var httpsPaths: HTTPSFiles.Paths?
-    /// What these files hold. Only commands that serve read them.
+    /// The contents of the files for TLS. Only commands that serve clients read them.
     var https: HTTPSFiles?
     /// Web pages from these sites may use the node (``OriginCheck``).
     var allowedOrigins: Set<String> = []
@@ -48,19 +49,20 @@ struct NodeSettings: Sendable {
     var hosts: HostSettings = HostSettings()
     /// Where sinks may post to.
     var postTargets = PostTargets.standard
-    /// nil for a node that is alone for good.
+    /// The settings for the cluster. They are nil for a node that can never be part of one.
     var cluster: ClusterSettings?
-    /// What all places say about the cluster. Only `dataprism node` makes ``cluster`` of it.
+    /// The cluster's settings from the flags, the environment and the file, not yet checked. Only `dataprism node`
+    /// makes ``cluster`` of them.
     var clusterFlags: ClusterSettings.Flags = ClusterSettings.Flags()
     /// The folder of snapshots as given: `none` for none. By default it is beside an embedded log.
     var snapshots: String?
-    /// Set if that is the address of a bucket.
+    /// Set if the place for snapshots is the address of a bucket.
     var snapshotBucket: S3Location?
     var archive: IcebergArchive?
     /// Seconds between two snapshots. nil to make none.
     var snapshotInterval: Int? = 10
     var snapshotsKept = SnapshotSettings.keptDefault
-    /// Seconds between two turns of verifying views in the background. nil for none.
+    /// Seconds between two background verifications of views. nil turns them off.
     var verifyInterval: Int?
     /// The longest that small changes wait for more, in milliseconds. nil for the default.
     var maxDelay: Int?
@@ -71,7 +73,7 @@ struct NodeSettings: Sendable {
     /// The user gave no address, so another port will do if several nodes share a machine.
     var hasDefaultAddress = false
 
-    /// Of the node's URL.
+    /// The scheme of the node's URL.
     var scheme: String { https == nil ? "http" : "https" }
 
     /// The flags as given, before the other places are searched.
@@ -296,7 +298,7 @@ struct NodeSettings: Sendable {
         return settings
     }
 
-    /// For commands that deploy a file.
+    /// Throws if these settings do not suit a command that deploys a file.
     func checkDeployable() throws(ConfigurationFailure) {
         if clusterFlags.listen != nil {
             throw ConfigurationFailure(

@@ -5,7 +5,7 @@ internal import Foundation
 /// Where a setting is looked for if no flag gives it: in the environment, and then in the configuration file.
 struct SettingSources {
     let reader: ConfigReader
-    /// Of the configuration file.
+    /// The path of the configuration file, if there is one.
     let path: String?
     private let environment: [String: String]
 

@@ -8,7 +8,7 @@ internal import Logging
 /// `--state-memory` and `--state-disk`: how much state stays in memory, and how much more may go to disk.
 struct StateLimit: Sendable, Equatable {
     let memory: Int
-    /// nil for half of what is free at the start.
+    /// How many bytes of state may go to disk. nil stands for half of the space that is free at the start.
     let disk: Int?
 
     /// nil if state stays in memory. `all` is the node's memory.

@@ -7,7 +7,7 @@ internal import Log
 internal import SQL
 internal import Session
 
-/// What a running node shows: a changing picture on a terminal, or else lines.
+/// Shows what a running node does. On a terminal it redraws one screen, and otherwise it prints lines.
 struct NodeDisplay: Sendable {
     let json: Bool
     let settings: NodeSettings

@@ -5,12 +5,12 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-/// The records that a table refused, with the first one. It keeps users from taking the accepted records for all
-/// records.
+/// Counts the records that a table has refused, and keeps the first of them. Commands show it, so that users do not
+/// take the accepted records for all records.
 struct Refusal: Sendable {
     let table: String
     let counters: SourceCounters
-    /// nil if it cannot be read at the moment.
+    /// The first refused record. It is nil if the record cannot be read at the moment.
     let first: First?
 
     struct First: Sendable {

@@ -13,7 +13,7 @@ struct BodyReader: Sendable {
     /// The memory that a body may take if nothing else needs any.
     var roomBytes = Int.max
 
-    /// A pushed body is there as it came, and as records.
+    /// How often a pushed body is in memory: once as it came, and once as records.
     private static let copies = 2
     /// What is kept for each record besides its bytes: its length, its line and its place in the log.
     private static let recordBytes = 64
@@ -74,7 +74,7 @@ struct BodyReader: Sendable {
 
     static func late(_ time: Duration) -> Failure { Failure(.requestTimeout, "the body did not come within \(time)") }
 
-    /// A packed file that is sent as it is.
+    /// Decompresses a body that is a compressed file, sent without a Content-Encoding.
     func unpacked(_ body: [UInt8], _ request: Request, in reservation: MemoryBudget.Share) throws(Failure) -> [UInt8] {
         guard request.headers[.contentEncoding] == nil, let encoding = BodyEncoding(firstBytesOf: body) else {
             return body

@@ -8,7 +8,8 @@ internal import Logging
 internal import NIOCore
 internal import Session
 
-/// The HTTP interface. Each group of routes has a file in `Routes`, and `OpenAPIDocument` describes them all.
+/// Builds the router of the node's HTTP interface. Each group of routes has a file in `Routes`, and `OpenAPIDocument`
+/// describes them all.
 struct HTTPAPI {
     let sessions: Sessions
     let runtime: NodeRuntime

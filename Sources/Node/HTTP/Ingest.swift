@@ -7,7 +7,7 @@ internal import Log
 internal import Reading
 internal import Session
 
-/// The records of a pushed body, and the answer to the push.
+/// Splits the body of a push into records, and makes the answer to the push.
 ///
 /// All records are appended, bad ones too. The source that reads them judges them in their partition's order, and
 /// refused ones become rows of `<topic>.dead`. The answer already names the bad ones that are known at once

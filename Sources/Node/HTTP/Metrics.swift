@@ -2,7 +2,7 @@ internal import Actors
 internal import Coordination
 internal import Dataflow
 
-/// The node's status as metrics.
+/// Turns the node's status into Prometheus metrics.
 enum Metrics {
     static func append(_ status: PipelineStatus, to metrics: inout MetricsText) {
         let label = MetricsText.label

@@ -1,7 +1,7 @@
 internal import HTTPTypes
 internal import Hummingbird
 
-/// Makes a proxy's client the peer of its request.
+/// Replaces the address of a trusted proxy by that of the client for which the proxy has forwarded the request.
 struct ProxyMiddleware: RouterMiddleware {
     func handle(
         _ request: Request, context: NodeRequestContext,

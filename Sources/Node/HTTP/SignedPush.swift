@@ -6,7 +6,8 @@ internal import HTTPTypes
 internal import Hummingbird
 internal import Log
 
-/// A push to a table with a webhook. Its signature stands for a log-in, and no log-in stands for its signature.
+/// Checks a push to a table that takes webhooks. Such a push needs a valid signature and no log-in. A log-in does not
+/// replace the signature.
 struct SignedPush {
     let webhook: Webhook
     private let claim: Webhook.Claim

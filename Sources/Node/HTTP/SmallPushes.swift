@@ -9,7 +9,8 @@ internal import Reading
 internal import Session
 internal import Synchronization
 
-/// Makes one append of the small pushes to a topic that arrive while the last ones are written.
+/// Combines small pushes into one append. The pushes to a topic that arrive while an append is being written form the
+/// next append.
 ///
 /// An append costs the node, the log and every operator about as much as a hundred records. Nobody waits for a group to
 /// fill: the first push is written at once.
@@ -34,7 +35,7 @@ final class SmallPushes: Sendable {
     private static let groupMax: Int = 256
 
     private let runtime: NodeRuntime
-    /// A topic is here as long as a task writes its pushes.
+    /// The pushes that wait, by topic. A topic has an entry as long as a task writes its pushes.
     private let waiting: Mutex<[String: [Push]]> = Mutex([:])
 
     init(_ runtime: NodeRuntime) { self.runtime = runtime }
@@ -58,7 +59,7 @@ final class SmallPushes: Sendable {
         while let group: [Push] = takeGroup(of: topic) { await write(group, to: topic) }
     }
 
-    /// After nil, the next push starts a task.
+    /// Takes the pushes for the topic's next append. Once this has returned nil, the next push starts a new task.
     private func takeGroup(of topic: String) -> [Push]? {
         waiting.withLock { waiting in
             let all: [Push] = waiting[topic] ?? []

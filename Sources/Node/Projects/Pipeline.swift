@@ -20,7 +20,8 @@ struct ReplaceFlags: ParsableArguments {
     @OptionGroup var accept: AcceptFlag
 }
 
-/// A pipeline file or a project. Deploying it is a release without a gate.
+/// The checked statements of a pipeline file or a project, ready to be deployed on a node or a cluster. A deployment is
+/// a release that asks no gate.
 struct Pipeline: Sendable {
     let text: PipelineText
     private let draft: ReleaseDraft

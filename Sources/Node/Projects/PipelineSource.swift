@@ -59,7 +59,7 @@ struct PipelineSource: Sendable {
         }
     }
 
-    /// As it is now. nil for a file.
+    /// The project, read anew from its folder. It is nil if the source is a single file.
     var project: Project? {
         get throws(ConfigurationFailure) { isProject ? try Project(folder: path) : nil }
     }

@@ -6,7 +6,8 @@ internal import Releases
 internal import SQL
 internal import Session
 
-/// A file or a project as the one text that a release takes. It knows where each part comes from.
+/// Joins the SQL of a file or a project into the one text that a release takes. It remembers the file that each part
+/// comes from, so that errors can name that file.
 struct PipelineText: Sendable {
     struct File: Sendable {
         let path: String

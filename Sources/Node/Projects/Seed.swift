@@ -7,7 +7,8 @@ internal import Reading
 internal import SQL
 internal import Session
 
-/// Reference data of a project. It becomes a view of constants, so releases need to know nothing about it.
+/// A CSV file with reference data in a project's folder `seeds`. It becomes a materialized view of constants, so
+/// releases treat it like any other view.
 enum Seed {
     /// `regions`, or `sales.regions`.
     static func name(_ path: String) -> String {

@@ -41,7 +41,7 @@ struct NodeCertificates: Sendable {
             validities.map { ("setting=\"\($0.option)\"", "\($0.valid.upperBound)") })
     }
 
-    /// They follow the files for clients, and write to the log what expires soon.
+    /// Returns the jobs that watch the certificate files for clients, and that log which certificates expire soon.
     func orders(_ logger: Logger) -> [JobOrder] {
         let warning = StatelessJob {
             for text in endings { logger.warning("\(text)") }

@@ -2,7 +2,8 @@ internal import CPlugin
 internal import Dataflow
 internal import Foundation
 
-/// What a node and a host send each other. All numbers have 64 bits, and all parts are padded to 8 bytes.
+/// A message between a node and a *host*, which is a separate process that runs a plug-in. All numbers have 64 bits,
+/// and all parts are padded to 8 bytes.
 ///
 ///     size of the rest | item | method | rows | until | size of the note | note, as JSON | arrays
 ///
@@ -129,7 +130,7 @@ struct HostReader {
 
 /// The note of an answer.
 struct HostNote: Codable {
-    /// As `fail` of the C interface has it.
+    /// The failure of one row, as a plug-in reports it with `fail` of the C interface.
     struct Failure: Codable {
         var key: Int = -1
         var row: Int
@@ -142,7 +143,7 @@ struct HostNote: Codable {
         }
     }
 
-    /// Of rows that came in, and of rows that go out.
+    /// `failures` is about the input rows, and `invalid` about the output rows.
     var failures: [Failure]?
     var invalid: [Failure]?
 }

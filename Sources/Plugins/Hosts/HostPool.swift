@@ -3,24 +3,25 @@ internal import Dataflow
 internal import Foundation
 internal import Synchronization
 
-/// What the operator says about the processes of plug-ins.
+/// The operator's settings for the processes that run plug-ins.
 package struct HostSettings: Sendable, Equatable {
     /// An interpreter, or a virtual environment.
     package var python: String = "python3"
-    /// For each process.
+    /// The most memory that each process may use.
     package var bytesMax: Int = 2 << 30
-    /// Seconds for one row in Python.
+    /// How many seconds Python code may take for one row.
     package var timeout: Double = 5
 
     package init() {}
 }
 
-/// The processes of one plug-in. Each call has one to itself.
+/// A pool of the host processes that run one plug-in. Each call has a process to itself, so a crash or a timeout hits
+/// only that call.
 final class HostPool: Sendable {
     private let arguments: @Sendable () -> [String]
     private let greeting: HostMessage
     private let bytesMax: Int
-    /// The one that was used last is last.
+    /// The idle processes. The most recently used one is last.
     private let idle: Mutex<[(process: HostProcess, since: Int64)]> = Mutex([])
     /// Each query that calls holds one. Views and recorded functions have their own bounds.
     private let places: [NSLock] = (0..<8).map { _ in NSLock() }

@@ -5,6 +5,8 @@ internal import Foundation
 
 /// A process that runs a plug-in, and answers one message at a time. It is killed when this goes, or the node.
 // SAFETY: only the thread that has taken it from its pool uses it.
+/// A child process that runs a plug-in, and answers one message at a time. The process is killed when this object is
+/// released, or when the node ends.
 final class HostProcess: @unchecked Sendable {
     enum Fault: Error {
         /// Another process may do better.
@@ -56,7 +58,7 @@ final class HostProcess: @unchecked Sendable {
         close(lifeline)
     }
 
-    /// For a moment. Its end of the lifeline is closed last.
+    /// Waits a moment for the process to exit. Its end of the lifeline is the last thing that it closes.
     private func awaitExit() {
         var watched: pollfd = pollfd(fd: lifeline, events: 0, revents: 0)
         poll(&watched, 1, 300)
@@ -143,7 +145,7 @@ final class HostProcess: @unchecked Sendable {
         )
     }
 
-    /// Without the files that it has mapped.
+    /// The resident memory of the process, without the files that it has mapped.
     private var residentBytes: Int {
         var text: [UInt8] = Array(repeating: 0, count: 128)
         let file: Int32 = open("/proc/\(pid)/statm", O_RDONLY | O_CLOEXEC)

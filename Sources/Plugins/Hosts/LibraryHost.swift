@@ -1,7 +1,8 @@
 internal import Dataflow
 internal import Foundation
 
-/// The command itself, started again to run a shared library for queries. A trap then ends only this process.
+/// Runs a plug-in's shared library for queries in a separate process, which is the `dataprism` command started again. A
+/// crash of the plug-in then ends only that process, and not the node.
 package enum LibraryHost {
     private static let flag: String = "--plugin-host"
     private static let link: Int32 = 3

@@ -2,9 +2,10 @@ internal import CPluginHost
 internal import Dataflow
 internal import Foundation
 
-/// A `.py` file. It is read once, so all its processes run the same code.
+/// A plug-in that is written as a Python file. The file is read once, so all host processes of the plug-in run the same
+/// code.
 enum PythonPlugin {
-    /// As `_host/serving.py` lists it.
+    /// An item of the plug-in, as `_host/serving.py` describes it.
     struct Item: Decodable {
         struct Field: Decodable {
             var name: String?
@@ -38,7 +39,8 @@ enum PythonPlugin {
         return all
     }()
 
-    /// A recorded function may load a model at its first call.
+    /// The timeout of a recorded function, in seconds. It is long because the function may load a model at its first
+    /// call.
     private static let recordedTimeout: Double = 120
 
     private static func name(of path: String) -> String {

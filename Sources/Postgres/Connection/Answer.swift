@@ -1,7 +1,7 @@
 internal import Dataflow
 internal import Session
 
-/// What is left to send of a statement that has run: its rows, and then its tag.
+/// The part of a statement's result that has not been sent to the client yet: its rows, and then its command tag.
 final class Answer {
     let tag: String
     /// Whether the number of rows that were sent follows the tag.

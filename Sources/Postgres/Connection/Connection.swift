@@ -4,7 +4,13 @@ internal import NIOCore
 internal import SQL
 internal import Session
 
-/// One client's connection, from its first byte to its last. It runs on its channel's event loop, and so does its session.
+/// Manages one PostgreSQL client's connection, from its first byte to its last.
+///
+/// ``PostgresServer`` creates it, and calls ``attach()`` and then ``begin()``. ``StartUp`` handles TLS and the log-in.
+/// After that, a ``Conversation`` handles the client's messages, which arrive through a ``Link``.
+///
+/// The connection and its SQL session run on the channel's event loop. At most one task handles messages at a time, and
+/// an idle connection has no task, which keeps its memory small.
 actor Connection {
     nonisolated let channel: any Channel
     private let server: PostgresServer
@@ -13,11 +19,11 @@ actor Connection {
     private let executor: any SerialExecutor
     private lazy var link: Link = Link(channel, server.memory)
     private var conversation: Conversation?
-    /// Handles the messages that have come. An idle connection has none.
+    /// The task that handles the messages that have come. An idle connection has no such task.
     private var worker: Task<Void, Never>?
     /// Something has happened that the worker may have missed.
     private var hasUpdates: Bool = false
-    /// Its place among the connections of its roles.
+    /// What this connection counts against its roles' limit of connections.
     private var share: RoleUse.Share?
 
     init(_ channel: any Channel, of server: PostgresServer, pid: Int32, secret: Int32) {
@@ -30,7 +36,8 @@ actor Connection {
     /// Call it before the channel is active, so that no byte is lost.
     func attach() throws { try channel.pipeline.syncOperations.addHandler(link) }
 
-    /// Returns after the log-in. A task keeps the memory of its deepest calls, so none lasts as long as the connection.
+    /// Carries out the start-up, and returns after the log-in. A task keeps the memory of its deepest calls, so no task
+    /// lasts as long as the connection.
     func begin() async {
         do throws(SessionError) {
             guard let greeting: Greeting = try await StartUp(link, server).run() else { return await close() }
@@ -86,7 +93,8 @@ actor Connection {
         work()
     }
 
-    /// A new task begins on the event loop. One that had waited would go on by way of another thread.
+    /// Starts a task that handles the messages that have come, unless one is running. A new task begins on the event
+    /// loop, whereas a task that had waited would resume by way of another thread.
     private func work() {
         hasUpdates = worker != nil
         guard worker == nil else { return }

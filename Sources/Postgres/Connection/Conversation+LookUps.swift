@@ -3,8 +3,8 @@ internal import NIOCore
 internal import SQL
 internal import Session
 
-/// A small prepared query is answered while its bytes are read, and so are the BEGIN and COMMIT that pools send around it. A task,
-/// a portal and a cursor would cost more than its rows.
+/// A fast path for small prepared queries: they are answered as their bytes are read, and so are the BEGIN and COMMIT
+/// that connection pools send around them. A task, a portal and a cursor would cost more than the query's rows.
 extension Conversation {
     private static let lookUpBytesMax: Int = 8 << 10
 

@@ -2,7 +2,8 @@ internal import Dataflow
 internal import NIOCore
 internal import Session
 
-/// A transaction locks whole tables, so a client that stalls in one would block all other writers.
+/// Ends the connection of a client that stalls in a transaction. A transaction locks whole tables, so such a client
+/// would block all other writers.
 extension Conversation {
     /// Call it while another transaction waits for a lock of this one. It ends the connection if the client has neither
     /// sent nor taken a byte for longer than its settings allow.

@@ -3,7 +3,7 @@ internal import NIOCore
 internal import SQL
 internal import Session
 
-/// Cursors and COPY.
+/// The statements that transfer rows in several steps: cursors and COPY.
 extension Conversation {
     private static let portalsMax: Int = 1000
 

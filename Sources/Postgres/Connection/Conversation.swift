@@ -4,8 +4,11 @@ internal import NIOCore
 internal import SQL
 internal import Session
 
-/// What a client and its session say to each other after the log-in. This file has the order of messages, and the
-/// simple query.
+/// Handles the messages of PostgreSQL's protocol after the log-in, by running them in the client's SQL session.
+///
+/// Its ``Connection`` calls ``serve()`` whenever messages have arrived. They are handled in order. This file has that
+/// loop and the simple query protocol. The extensions in the neighbouring files add the extended protocol, cursors and
+/// COPY.
 final class Conversation {
     let link: Link
     let session: SQLSession
@@ -18,7 +21,7 @@ final class Conversation {
     private(set) var isSkipping: Bool = false
     /// Ends a connection that is idle for longer than its settings allow.
     private var idleTimer: Scheduled<Void>?
-    /// Whoever has made the first user of an open node may finish that work.
+    /// Whether this session has made the first user of an open node. It may then finish that work without a log-in.
     private var hasMadeUser: Bool = false
 
     /// The payloads that wait, by channel.
@@ -36,7 +39,7 @@ final class Conversation {
     let endScope: @Sendable (Int, Bool) -> Void
     /// Set while the answer to a message is a subscription. Later messages wait for its end.
     var subscription: SubscriptionAnswer?
-    /// Has ``serve()`` called soon. Any thread may call it.
+    /// Asks the connection to call ``serve()`` soon. Any thread may call this.
     let wake: @Sendable () -> Void
 
     init(

@@ -2,7 +2,8 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-/// A place in the rows of a result. Portals and declared cursors have one.
+/// A position in the rows of a result, from which a client fetches some rows at a time. Each portal and each declared
+/// cursor has one. A cursor that can scroll keeps all batches that it has read, and any other keeps only the newest.
 final class Cursor {
     /// Some rows of a batch.
     typealias Slice = (batch: Delta, rows: Range<Int>)
@@ -10,7 +11,7 @@ final class Cursor {
     let columns: [ColumnSchema]
     /// Reading it has failed or was cancelled. Rows may have been lost, so it gives no more.
     var hasFailed: Bool = false
-    /// nil after the last row has come.
+    /// The source of further rows. It is nil after the last row has come.
     private var rows: Rows?
     /// The newest batch, or all of them if it scrolls. Each has the number of rows before it.
     private var kept: [(before: Int, batch: Delta)] = []
@@ -38,7 +39,7 @@ final class Cursor {
         return exchange(&wasStale, with: isStale) == isStale ? nil : isStale
     }
 
-    /// Drops the rows that it has passed. It must not scroll.
+    /// Drops the rows that the cursor has passed. Only call this for a cursor that does not scroll.
     func tidy() { if position >= known { kept = [] } }
 
     /// Whether the next row belongs to an epoch that has yet to come.

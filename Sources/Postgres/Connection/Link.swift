@@ -4,14 +4,15 @@ internal import NIOCore
 internal import NIOTLS
 internal import Session
 
-/// A client's socket, for the task that serves it. Both are on the channel's event loop.
+/// The channel handler through which a connection's task receives messages from its client, and sends answers. The
+/// handler and the task both run on the channel's event loop.
 ///
 /// It reads a little ahead, so it notices a client that has gone while its statement runs.
 final class Link: ChannelInboundHandler {
     typealias InboundIn = ByteBuffer
 
     private static let aheadBytes: Int = 256 << 10
-    /// After it has sent so much, the loop's other connections have their turn.
+    /// After sending this many bytes, a connection lets the other connections of its event loop run.
     private static let timeSliceBytes: Int = 1 << 20
 
     let channel: any Channel
@@ -39,7 +40,7 @@ final class Link: ChannelInboundHandler {
         (self.channel, self.memory) = (channel, memory.share(.buffers))
     }
 
-    /// Call it when all messages that have come were taken.
+    /// Call this when all messages that have come were taken.
     func rest() {
         waitingSince = .now
         decoder.tidy()
@@ -199,6 +200,6 @@ final class Link: ChannelInboundHandler {
 }
 
 extension SessionError {
-    /// Nobody is left to hear it.
+    /// The error for a client that has gone. It is never sent, because nobody is left to receive it.
     static let gone: SessionError = SessionError(.execution, .connectionFailure, "connection to client lost")
 }

@@ -10,7 +10,7 @@ struct Greeting {
     let settings: [(name: String, value: String)]
 }
 
-/// The beginning of a connection: TLS, the start-up message and the log-in.
+/// Handles the beginning of a PostgreSQL connection: the request for TLS, the start-up message and the log-in.
 final class StartUp {
     private static let timeLimit: Duration = .seconds(10)
 

@@ -1,7 +1,8 @@
 internal import Dataflow
 internal import Session
 
-/// An answer that only an error ends. No task waits for its rows, because a task would double a subscriber's memory.
+/// The answer to a subscription, which goes on until an error ends it. No task waits for its rows, because a task would
+/// double a subscriber's memory.
 final class SubscriptionAnswer {
     fileprivate let rows: Answer
     fileprivate let write: (Delta, inout Range<Int>, inout Output) -> Void

@@ -201,7 +201,7 @@ extension BinaryFormat {
 private typealias Reader = ByteCursor<UnsafeRawBufferPointer, RowFailure>
 
 extension Reader {
-    /// Bytes behind their length. nil for NULL.
+    /// Reads a length and then that many bytes. Returns nil for NULL.
     fileprivate mutating func field() throws(RowFailure) -> UnsafeRawBufferPointer? {
         let length: Int32 = try big()
         guard length >= -1, length <= remaining else {

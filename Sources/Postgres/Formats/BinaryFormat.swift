@@ -42,7 +42,7 @@ package struct WireType: Sendable {
     }
 }
 
-/// PostgreSQL's binary form of every type. This file writes it.
+/// Converts values of every type to and from PostgreSQL's binary form. This file has the writing half.
 package enum BinaryFormat {
     /// PostgreSQL counts days from 2000-01-01.
     static let daysBefore2000: Int32 = 10_957

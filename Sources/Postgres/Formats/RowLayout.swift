@@ -5,7 +5,7 @@ internal import SQL
 struct RowLayout {
     struct Field {
         let type: WireType
-        /// Its part of RowDescription, without the format.
+        /// The column's part of the RowDescription message, without the format.
         var description: [UInt8] = []
     }
 

@@ -2,7 +2,7 @@ internal import Dataflow
 
 package typealias Bytes = UnsafeBufferPointer<UInt8>
 
-/// Texts are UTF-8 without NUL.
+/// Checks that a text from a client is valid UTF-8 and has no NUL byte.
 enum UTF8Check {
     /// nil if these bytes are a text.
     @inline(__always)

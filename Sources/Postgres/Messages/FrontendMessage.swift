@@ -9,7 +9,7 @@ package enum StartUpMessage: Sendable {
     case start(minorVersion: Int, parameters: [(name: String, value: String)])
 }
 
-/// What a client sends after that.
+/// A message that a PostgreSQL client sends after its ``StartUpMessage``.
 package enum FrontendMessage: Sendable {
     package struct Bind: Sendable {
         package var portal: String

@@ -202,7 +202,7 @@ struct MessageBody {
         return name
     }
 
-    /// Bytes behind their length. nil for NULL.
+    /// Reads a length and then that many bytes. Returns nil for NULL.
     mutating func value() throws(SessionError) -> ByteBuffer? {
         let length: Int32 = try integer()
         if length == -1 { return nil }

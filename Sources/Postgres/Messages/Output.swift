@@ -2,7 +2,7 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-/// The messages for a client that were not sent yet.
+/// Encodes the server's messages of PostgreSQL's protocol, and buffers them until they are sent to the client.
 struct Output {
     enum Severity: String {
         case fatal = "FATAL"
@@ -30,7 +30,7 @@ struct Output {
         case saslFinal = 12
     }
 
-    /// With so many bytes it is sent, even if the answer goes on.
+    /// The buffer is sent once it has this many bytes, even if the answer goes on.
     static let fullBytes: Int = 64 << 10
 
     var bytes: [UInt8] = []

@@ -55,7 +55,7 @@ extension Catalogue {
 
     func routine(_ oid: Int) -> CatalogueRoutine? { CatalogueRoutine[oid: oid] ?? ownRoutines.first { $0.oid == oid } }
 
-    /// Its row of `information_schema.routines`.
+    /// Returns the routine's row of `information_schema.routines`.
     func standardRow(_ routine: CatalogueRoutine) -> [any Cell] {
         let source: String? = routine.function.flatMap { context.allows(.steer($0.id)) ? $0.function?.source : nil }
         return [
@@ -68,7 +68,7 @@ extension Catalogue {
         ]
     }
 
-    /// Its rows of `information_schema.parameters`.
+    /// Returns the routine's rows of `information_schema.parameters`.
     func standardParameters(_ routine: CatalogueRoutine) -> [[any Cell]] {
         routine.arguments.enumerated().map { place, type in
             let own: FunctionHead.Parameter? = routine.function?.function?.parameters[place]
@@ -80,7 +80,8 @@ extension Catalogue {
         }
     }
 
-    /// It needs what SHOW CREATE needs. nil for a function that is not in SQL.
+    /// Returns the function's definition, if the client has the rights that SHOW CREATE needs. It is nil for a function
+    /// that is not written in SQL.
     func definition(of routine: CatalogueRoutine) -> String? {
         guard let function: Relation = routine.function, context.allows(.steer(function.id)) else { return nil }
         return "CREATE OR REPLACE"

@@ -5,7 +5,7 @@ internal import SQL
 extension Catalogue {
     static let typeOID: Int = 1247
 
-    /// Each with the type of its arrays.
+    /// The enum types, and the array type of each.
     var ownTypes: [(type: CatalogueType, relation: Relation)] {
         objects.enums.values.sorted { $0.sequence < $1.sequence }.flatMap { relation in
             [false, true].compactMap { isArray in
@@ -28,13 +28,13 @@ extension Catalogue {
         type.enumType.map { enumType($0.name, in: nil)?.oid == $0.oid } ?? true
     }
 
-    /// As a statement of this session would name it.
+    /// Returns the type's name as a statement of this session would have to write it.
     func name(ofType type: CatalogueType) -> String {
         guard let own: EnumType = type.enumType else { return type.title }
         return (isVisible(type: type) ? SQLText.typed(own.name) : own.qualified) + (type.isArray ? "[]" : "")
     }
 
-    /// For a name such as `sales.state[]`.
+    /// Returns the OID of the enum type with a name such as `sales.state` or `sales.state[]`.
     func oid(ofEnum text: String) -> Int? {
         let isArray: Bool = text.hasSuffix("[]")
         guard var parts: [String] = SQLText.parts(of: String(text.dropLast(isArray ? 2 : 0))), parts.count <= 2,

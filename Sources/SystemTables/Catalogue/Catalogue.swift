@@ -6,13 +6,15 @@ internal import SQL
 internal import Session
 internal import Synchronization
 
-/// The catalogue as one client sees it, during one query.
+/// The view that one client has of the catalog during one query, in PostgreSQL's terms. The rows of `pg_catalog` and
+/// `information_schema` are made from it. It applies the client's rights and search path to the ``CatalogueObjects``,
+/// which all clients share.
 struct Catalogue: Sendable {
     typealias Class = CatalogueObjects.Class
 
     static let database: String = "dataprism"
     static let databaseOID: Int = 5
-    /// That of `admin`.
+    /// The OID of the role `admin`.
     static let firstRole: Int = 10
 
     let context: SystemContext
@@ -24,7 +26,7 @@ struct Catalogue: Sendable {
     let path: [String]
     /// The roles that the client may know of: its own and the owners of what it sees, or all for an administrator.
     let roles: [Int: String]
-    /// By the relation's name. Empty unless they were asked for.
+    /// The sizes of relations, by their names. It is empty unless the query has asked for sizes.
     var sizes: [String: ViewShard.Size] = [:]
 
     fileprivate init(_ context: SystemContext, _ policy: Policy) {
@@ -104,7 +106,7 @@ struct Catalogue: Sendable {
 
     func isVisible(_ found: Class) -> Bool { find(found.name, in: nil) === found }
 
-    /// As a statement of this session would name it.
+    /// Returns the relation's name as a statement of this session would have to write it.
     func name(of found: Class, isQualified: Bool = false) -> String {
         let name: String = SQLText.typed(found.name)
         return !isQualified && isVisible(found) ? name : "\(SQLText.typed(found.schema.name)).\(name)"
@@ -147,7 +149,7 @@ struct Catalogue: Sendable {
 
     // MARK: Roles
 
-    /// nil stands for `admin`.
+    /// Returns the OID of a role. A nil name stands for `admin`.
     static func oid(ofRole name: String?) -> Int {
         guard let name, name != Access.admin else { return firstRole }
         return name == Access.everybody ? 0 : CatalogueObjects.hashed("role \(name)")

@@ -89,9 +89,9 @@ final class CatalogueObjects: Sendable {
     let byOID: [Int: Class]
     let byID: [RelationID: Class]
     let rulesByOID: [Int: Rule]
-    /// By OID.
+    /// The enum types, by their OIDs.
     let enums: [Int: Relation]
-    /// By schema, then by name.
+    /// The classes, by their schema and then by their name.
     let byName: [String: [String: Class]]
 
     private static let newest: Mutex<CatalogueObjects?> = Mutex(nil)
@@ -256,7 +256,7 @@ extension CatalogueObjects {
 }
 
 extension CatalogueObjects.Attribute {
-    /// Only its name and its type.
+    /// Returns a copy of the column that has only its name and its type.
     fileprivate func asPart(keepsComment: Bool = false) -> Self {
         var plain: ColumnSchema = ColumnSchema(name: column.name, type: column.type, modifier: column.modifier)
         plain.alias = column.alias

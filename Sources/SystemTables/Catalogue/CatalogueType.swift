@@ -98,7 +98,7 @@ final class CatalogueType: Sendable {
 struct CatalogueRoutine: Sendable {
     var oid: Int = 0
     let name: String
-    /// As in `prokind` and `provolatile`.
+    /// `kind` and `volatility` have the letters of PostgreSQL's `prokind` and `provolatile`.
     var kind: String = "f"
     var volatility: String = "i"
     var isStrict: Bool = true

@@ -32,7 +32,7 @@ extension SystemFunction {
         try await session.peekNumber(of: column, in: table)
     }
 
-    /// One whose first argument names a sequence.
+    /// Makes a function whose first argument names a sequence.
     private static func numbering(
         _ form: String, needs right: Right?,
         _ body: @escaping @Sendable (SQLSession, Relation, Int, [Datum]) async throws(SessionError) -> Int64

@@ -68,7 +68,7 @@ extension SystemFunction {
         },
     ]
 
-    /// A first argument may name another user.
+    /// The functions that tell which rights a user has. A first argument may name another user than the session's.
     static let ofRights: [SystemFunction] = [
         onRelation("has_table_privilege", 2) { _, _ in [nil] },
         onRelation("has_sequence_privilege", 2) { _, _ in [nil] },
@@ -241,7 +241,7 @@ extension Catalogue {
         return found
     }
 
-    /// Without a schema: whether it may create schemas.
+    /// Whether the role may create relations in the schema. If `schema` is nil, whether it may create schemas.
     fileprivate func may(_ role: String?, createIn schema: Namespace?) -> Bool {
         let demand: Demand = schema.map { .create(schema: $0.name) } ?? .right(.create)
         guard let role else { return context.allows(demand) }

@@ -124,7 +124,7 @@ extension SystemTable {
         seen.objects.schemas.filter(seen.lists).map { [$0.oid, $0.name, Catalogue.oid(ofRole: $0.owner)] }
     }
 
-    /// Like a view's query, they are for the owner and for operators.
+    /// Returns the rows for policies. Like a view's query, a policy is shown only to the owner and to operators.
     private static func policies(_ seen: Catalogue) -> [[any Cell]] {
         var rows: [[any Cell]] = []
         for own in seen.classes {

@@ -16,7 +16,7 @@ package struct LogSpan: Sendable, Hashable, Codable {
     var key: [Int64] { [topic, partition] }
 }
 
-/// Rows of a log's tables, on their way to a copy. This is a stored format.
+/// Some rows of an embedded log's SQLite tables, encoded for a backup or a copy. This is a stored format.
 ///
 /// A row is the number of its table and its values. A value is a byte for its kind, then an integer or a length in 8
 /// bytes (little-endian), then the bytes of a text or a blob.

@@ -1,7 +1,7 @@
 import Glibc
 
-/// Makes a complete log of the chunks of another one, with the same identity. The copy appears in its folder once it is
-/// published. Until then, no node starts on it.
+/// Builds a complete embedded log from the ``LogChunk``s of another log, with the same identity. The copy appears in
+/// its folder only when it is published, so no node can start on a partial copy.
 package final class LogCopy {
     /// Topics of Dataprism itself begin with this. They are trimmed while a node runs. They are small, so they are
     /// copied at once.

@@ -5,7 +5,7 @@
 package final class LogSource {
     private let scan: LogScan
 
-    /// A copy that needs more rounds is slower than the log.
+    /// The most rounds of one copy. A copy that needs more is too slow ever to catch up with the log.
     package static let roundsMax = 30
     private static let chunkBytes = 32 << 20
     private static let answersPerChunk: Int64 = 10_000

@@ -7,7 +7,7 @@ internal import NIOCore
 final class AcceptWatch: ChannelOutboundHandler {
     typealias OutboundIn = Never
 
-    /// One descriptor in so many is not for clients.
+    /// One in this many file descriptors is kept from clients.
     private static let reservedShare: Int = 8
     private static let (pause, reportPause): (TimeAmount, TimeAmount) = (.milliseconds(100), .seconds(60))
 

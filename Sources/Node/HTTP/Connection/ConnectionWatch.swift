@@ -14,7 +14,7 @@ final class ConnectionWatch: ChannelDuplexHandler, RemovableChannelHandler {
     struct Limits: Sendable {
         /// How long a client may take to send a request's header, from its first byte.
         var headerTime = Duration.seconds(30)
-        /// The same for a small body.
+        /// How long a small body may take to arrive.
         var bodyTime = BodyReader().time
         /// How long a client may leave an answer untouched.
         var stallTime = Duration.seconds(30)

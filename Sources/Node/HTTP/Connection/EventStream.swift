@@ -16,6 +16,7 @@ internal import Synchronization
 /// While the client keeps up, its connection's thread writes the bytes that all subscribers share, and no task wakes up.
 /// A task takes over for large changes, full sockets and the end.
 // SAFETY: only the connection's event loop touches the variables.
+/// Sends a subscription to an HTTP client as server-sent events, one event for each epoch.
 final class EventStream: @unchecked Sendable {
     /// For each event loop, the streams that have updates. One job serves them all.
     private final class Loops: Sendable {
@@ -269,7 +270,7 @@ final class EventStream: @unchecked Sendable {
         return chunk
     }
 
-    /// Some batches of an event's rows.
+    /// Encodes the rows of these batches as a part of an event.
     private static func text(_ changes: LiveChanges, _ batches: Range<Int>) -> [UInt8] {
         let names: [String] = changes.columns.map(\.name)
         var text: [UInt8] = []

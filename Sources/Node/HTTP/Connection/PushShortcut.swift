@@ -4,8 +4,8 @@ internal import Lake
 internal import NIOCore
 internal import NIOHTTP1
 
-/// Hands small, plain pushes from a connection to ``SmallPushes``. The way through the server's tasks and routes costs
-/// several times as much as the push itself.
+/// A fast path for small, plain pushes: it hands them from the connection straight to ``SmallPushes``. The usual path
+/// through the server's tasks and routes costs several times as much as the push itself.
 ///
 /// It refuses nothing. A request with anything that a middleware or the route would look at takes the long way.
 final class PushShortcut: ChannelDuplexHandler, RemovableChannelHandler {
@@ -214,7 +214,7 @@ final class PushShortcut: ChannelDuplexHandler, RemovableChannelHandler {
         context.write(data, promise: promise)
     }
 
-    /// A client that sends ahead is not read on, until what it has sent is taken.
+    /// Stops reading from a client that sends ahead, until the requests that it has sent are taken.
     func read(context: ChannelHandlerContext) {
         if held.isEmpty { context.read() } else { wantsRead = true }
     }

@@ -3,7 +3,8 @@ internal import NIOCore
 internal import NIOSSL
 internal import NIOTLS
 
-/// Stands before TLS, and tells a client that speaks plain HTTP what to do.
+/// A channel handler in front of TLS. If a client speaks plain HTTP to a TLS port, it answers that the client must use
+/// https.
 final class PlainRequestGuard: ChannelInboundHandler {
     typealias InboundIn = ByteBuffer
     typealias InboundOut = ByteBuffer
@@ -12,7 +13,7 @@ final class PlainRequestGuard: ChannelInboundHandler {
     /// The first byte of a TLS handshake.
     private static let handshake: UInt8 = 22
 
-    /// nil before the first byte.
+    /// Whether the client speaks plain HTTP. It is nil before the first byte.
     private var isPlain: Bool?
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {

@@ -32,9 +32,9 @@ final class WebSocket: ChannelDuplexHandler, @unchecked Sendable {
     var onWritable: (() -> Void)?
 
     private let continuation: AsyncStream<[UInt8]>.Continuation
-    /// nil once the closing frame is sent.
+    /// The context for writing frames. It is nil once the closing frame is sent.
     private var rowOutput: ChannelHandlerContext?
-    /// The same until the connection has ended.
+    /// The same context, which is kept until the connection has ended.
     private var inlet: ChannelHandlerContext?
     private var waiting: Int = 0
     private var isReadHeld: Bool = false

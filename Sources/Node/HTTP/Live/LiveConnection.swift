@@ -7,8 +7,9 @@ internal import NIOCore
 internal import SQL
 internal import Session
 
-/// One client of `/live`: it logs the client in, and carries out its messages in order. First rows and waits take their
-/// time beside the later messages.
+/// Serves one client of the WebSocket at `/live`: it logs the client in, and carries out the client's messages in
+/// order. Fetching a query's first rows and waiting for a write run concurrently, so they do not hold up later
+/// messages.
 struct LiveConnection {
     /// The most subscriptions and waits that one connection may have together.
     static let requestsMax: Int = 100
@@ -27,7 +28,7 @@ struct LiveConnection {
     private let route: LiveRoutes
     private let peer: ClientPeer
     private let connection: ClientConnection?
-    /// By the ids that the client has chosen.
+    /// The open requests, by the ids that the client has chosen.
     private let requests: Mutexed<[Int: Request]>
     /// nil until the first log-in.
     private var login: (client: Client, group: LiveGroup)?

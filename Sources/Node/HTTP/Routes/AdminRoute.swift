@@ -13,7 +13,7 @@ struct AdminRoute: Sendable {
         let name: String
         var isRequired = false
         var help: String?
-        /// As JSON Schema has it.
+        /// The parameter's type, in JSON Schema.
         let schema: JSON
 
         var document: JSON {
@@ -24,7 +24,7 @@ struct AdminRoute: Sendable {
 
     let method: HTTPRequest.Method
     let path: String
-    /// One word for programs that are made of the document.
+    /// The route's `operationId`, for clients that are generated from the OpenAPI document.
     let id: String
     let summary: String
     var parameters: [Parameter] = []

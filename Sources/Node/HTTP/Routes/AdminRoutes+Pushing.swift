@@ -7,7 +7,7 @@ internal import SQL
 internal import Session
 
 extension AdminRoute {
-    /// For `dataprism push`.
+    /// The route that tells `dataprism push` how a table reads its records.
     static let input: AdminRoute = AdminRoute(
         method: .get, path: prefix + "tables/{table}/input", id: "tableInput",
         summary: "How a table reads pushes. It needs the right to push.",

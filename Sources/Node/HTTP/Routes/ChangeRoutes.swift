@@ -6,7 +6,7 @@ internal import Log
 internal import SQL
 internal import Session
 
-/// `/views/{view}/changes`.
+/// The route `/views/{view}/changes`, which streams the changes of a view to a subscriber.
 struct ChangeRoutes {
     static let path: String = "/views/{view}/changes"
     private static let lastEvent: HTTPField.Name? = HTTPField.Name("Last-Event-ID")

@@ -8,7 +8,8 @@ internal import SQL
 internal import Session
 internal import Synchronization
 
-/// `/sql`, `/queries` and `/views`.
+/// The routes that read and run SQL: `/sql` for statements, `/queries` for named queries, and `/views` for the rows of
+/// views.
 struct QueryRoutes {
     let sessions: Sessions
     let runtime: NodeRuntime

@@ -10,7 +10,8 @@ internal import Log
 internal import Reading
 internal import Session
 
-/// `/topics/{topic}/records`. Small, plain pushes usually take the ``PushShortcut`` instead.
+/// The route `/topics/{topic}/records`, through which clients push records. Small, plain pushes usually take the
+/// ``PushShortcut`` instead.
 struct RecordRoutes {
     let sessions: Sessions
     let runtime: NodeRuntime
