@@ -1,4 +1,5 @@
-/// A change of a relation that keeps its id and its operators. Each part that is nil stays as it is.
+/// A change that is made to a relation in place, so that the relation keeps its id and its operators and nothing is
+/// rebuilt. Each property that is nil leaves that part of the relation as it is.
 package struct Alteration: Hashable, Sendable, Codable {
     /// The relation's CREATE statement with its new options.
     package var statement: String?

@@ -1,4 +1,5 @@
-/// An index of a table or a materialized view. It never changes an answer.
+/// An index of a table or a materialized view, as the catalog records it. An index can make a query faster, but never
+/// changes the query's result.
 package struct RelationIndex: Hashable, Sendable, Codable {
     /// The index's name without a schema. An index is always in the schema of its relation.
     package var name: String

@@ -22,7 +22,8 @@ package struct RowCondition: Hashable, Sendable, Codable {
     }
 }
 
-/// The part of a relation that a client may use, if it may not use all of it.
+/// The columns and rows of a relation that a client may use, if the client may not use the whole relation. It also has
+/// the client's user, roles and settings, which the conditions of row policies can read.
 package struct Restriction: Hashable, Sendable {
     /// The rows of a write that policies judge.
     package enum Write: Sendable { case inserted, beforeUpdate, afterUpdate, deleted }

@@ -43,7 +43,8 @@ package struct ParsedStatement: Sendable {
     }
 }
 
-/// The meaning of a statement.
+/// The result of binding a statement: a description of what the statement asks for, such as a query to run or a change
+/// of the catalog. The compiler only returns it, and the caller carries it out.
 package indirect enum BoundStatement: Sendable {
     case create(Deployment, ifNotExists: Bool)
     /// There is nothing to do: a CREATE … IF NOT EXISTS for an existing name, or a DROP IF EXISTS for a missing one.

@@ -1,6 +1,7 @@
 package import Dataflow
 
-/// Why a statement was refused, in PostgreSQL's terms.
+/// The error with which a statement is refused. It has the fields of a PostgreSQL error: an SQLSTATE, a message, and
+/// optionally a position, a hint and a detail.
 package struct SQLError: Error, Hashable, Sendable, CustomStringConvertible {
     package var code: SQLState
     package var message: String

@@ -1,4 +1,6 @@
-/// What a later version of a table must know to read the records that earlier ones have written.
+/// The history that a later version of a table needs in order to read the records that were written under earlier
+/// versions: where each column came from, which columns were renamed, converted or dropped, and which schema applied to
+/// which records.
 package struct Lineage: Hashable, Sendable, Codable {
     /// The version that it follows.
     package var predecessor: RelationID

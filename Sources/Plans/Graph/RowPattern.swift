@@ -1,4 +1,5 @@
-/// `MATCH_RECOGNIZE`, compiled. Columns are the arguments of its ``OperatorKind/Process``.
+/// The compiled form of a `MATCH_RECOGNIZE` clause: the steps of the pattern, the condition of each variable, and the
+/// values to output for a match. Its column numbers refer to the arguments of its ``OperatorKind/Process``.
 package struct RowPattern: Hashable, Sendable, Codable {
     package enum Step: Hashable, Sendable, Codable {
         /// Takes the next row if it meets the condition of this variable.

@@ -1,4 +1,5 @@
-/// Columns that a sink had before a release. A batch that was on its way then still has them.
+/// The columns that a sink had before a release. They are kept because a batch that was being written at the time of
+/// the release still has these columns.
 package struct SinkShape: Hashable, Sendable, Codable {
     /// The ``SinkInput/sequence`` of the last input with these columns.
     package var lastInput: Int64

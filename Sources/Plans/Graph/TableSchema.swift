@@ -95,7 +95,8 @@ package struct ColumnSchema: Hashable, Sendable, Codable {
     }
 }
 
-/// A table: how the records of its topic become rows.
+/// The definition of a table, which says how the records of its topic become rows: the connector and the format, the
+/// columns, the primary key and the event time. The SQL compiler makes it from CREATE TABLE or CREATE SOURCE.
 package struct TableSchema: Hashable, Sendable, Codable {
     /// The name that the table was created with. Dead letters show it, so it never changes.
     package var name: String

@@ -1,4 +1,6 @@
-/// Describes a kind of connector for statements and for the reference. Its code is a `ConnectorKind`.
+/// Describes a kind of connector as plain data: whether it can feed tables and sinks, and which options it takes.
+/// Statements are checked against the description, and the reference is written from it. The code that runs the
+/// connector is a `ConnectorKind`.
 package struct ConnectorDescription: Sendable {
     package var name: String
     /// How tables use the connector, or nil if it cannot feed a table.

@@ -1,4 +1,5 @@
-/// Describes a format of records for statements and for the reference. Its code is a `RecordFormat`.
+/// Describes a format of records as plain data: its name, its options and its file extensions. Statements are checked
+/// against the description, and the reference is written from it. The code of the format is a `RecordFormat`.
 package struct FormatDescription: Sendable {
     /// The value of the option `format`.
     package var name: String

@@ -1,6 +1,7 @@
 internal import Dataflow
 
-/// Another product's statement that creates a table, a source, a sink, a connection or a secret.
+/// Reads a statement in another product's dialect that creates a table, a source, a sink, a connection or a secret, and
+/// gives advice on how to write it for Dataprism.
 struct ForeignDefinition {
     private let text: ForeignText
     private let kind: String

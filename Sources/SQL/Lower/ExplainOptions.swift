@@ -1,6 +1,7 @@
 internal import Dataflow
 
-/// What stands between EXPLAIN and its statement.
+/// The options of an EXPLAIN statement, such as ANALYZE and FORMAT, which stand between EXPLAIN and the explained
+/// statement.
 package struct ExplainOptions: Sendable {
     enum Format: String { case text, json, xml, yaml }
 

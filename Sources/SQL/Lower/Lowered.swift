@@ -1,6 +1,8 @@
 package import Dataflow
 
-/// An operator of the graph, and what the planner has proved about its rows.
+/// The result of lowering a part of a plan: an operator of the graph, and what the planner has proved about its rows,
+/// such as how they are placed on workers, whether they are only ever added, and which columns carry event time.
+/// ``Lowering`` uses these facts to leave out exchanges and to delete state.
 struct Lowered {
     /// Which workers have the rows.
     enum Placement: Equatable {

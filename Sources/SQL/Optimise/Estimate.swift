@@ -1,6 +1,6 @@
 internal import Dataflow
 
-/// How many rows a plan gives, by the statistics of its relations.
+/// Estimates how many rows a plan gives, from the statistics of the relations that it reads.
 struct Estimate {
     private(set) var rows: Double
     /// The rows of the largest of these.

@@ -1,6 +1,8 @@
 internal import Dataflow
 
-/// The rules in the order in which they run. Each turns a plan into an equivalent plan.
+/// Rewrites a bound ``Plan`` into an equivalent plan that is cheaper to run, before ``Lowering`` turns it into
+/// operators. It applies a fixed sequence of rules, each of which is a type of its own. Some rules apply only to
+/// maintained views.
 enum Optimiser {
     static func optimise(_ plan: Plan, for mode: QueryBinder.Mode) throws(Failure) -> Plan {
         let types: [DataType] = try PlanCheck.types(of: plan, after: "binding")

@@ -1,6 +1,6 @@
 internal import Dataflow
 
-/// A sub-query that may have only one row. A second one is an error of the outer row.
+/// Handles a scalar sub-query, which may give at most one row. If it gives a second row, the outer row fails.
 enum SingleRow {
     /// PostgreSQL's message for a scalar sub-query.
     static let subquery = "more than one row returned by a subquery used as an expression"

@@ -1,6 +1,7 @@
 package import Dataflow
 
-/// The point of the log from which the views of a release hold, if their user has chosen `from-now`.
+/// The position in the log from which the new views of a release apply, if the user has chosen `from-now`. Earlier
+/// records keep the logic of the previous versions.
 package struct StartPoint: Sendable {
     /// The start offsets of each topic that these views read.
     package let offsets: [StartOffsets]

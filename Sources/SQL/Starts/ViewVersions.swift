@@ -127,7 +127,8 @@ struct ViewVersions {
     }
 }
 
-/// What a start cannot carry over.
+/// Collects what a change of a view from now on cannot carry over from the previous version, so that the user can be
+/// told.
 private struct StartReport {
     let findings: PlanMerge.Findings
     /// Names of columns.

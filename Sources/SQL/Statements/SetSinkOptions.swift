@@ -1,6 +1,7 @@
 internal import Dataflow
 
-/// Changes or removes options of a sink that touch no row.
+/// The statement that sets or removes options of a sink in place. It accepts only options that do not affect the sink's
+/// rows.
 struct SetSinkOptions: CustomStatement {
     static let form: String = "ALTER SINK name {SET | RESET} (option, …)"
     private let name: NameSyntax

@@ -1,6 +1,7 @@
 internal import Dataflow
 
-/// A supported statement, as written.
+/// The syntax tree of a supported statement, as it was written. No name in it is resolved yet: ``StatementBinder`` does
+/// that.
 indirect enum StatementSyntax: Sendable {
     case createTable(CreateTableSyntax)
     case createView(CreateViewSyntax)

@@ -1,6 +1,7 @@
 package import Dataflow
 
-/// What a trace computes, as far as its client may know. See `docs/decisions/0068-trace.md`.
+/// The plan for tracing rows of a view back to their records. It covers only what the client is allowed to see. See
+/// `docs/decisions/0068-trace.md`.
 package struct TracePlan: Sendable {
     package let relation: Relation
     /// Gives the rows that meet the condition, with the client's rights.

@@ -1,6 +1,6 @@
 internal import Dataflow
 
-/// `SEARCH` or `CYCLE` of a recursion: further columns that tell how each row was reached.
+/// The clause `SEARCH` or `CYCLE` of a recursive query, as written. Each adds columns that tell how a row was reached.
 struct TrailSyntax: Sendable {
     enum Kind {
         case depth, breadth

@@ -1,6 +1,6 @@
 internal import Dataflow
 
-/// What `WITH (…)` and `EMIT ON WINDOW CLOSE` ask of a materialized view.
+/// The options of a materialized view, read from its `WITH (…)` and from `EMIT ON WINDOW CLOSE`.
 struct ViewOptions {
     private(set) var memory: Int?
     private(set) var freshness: Int64?
