@@ -454,9 +454,7 @@ package actor WorkerActor {
         var inherited: [RelationID: ViewShard] = [:]
         for (sink, former) in setup.inherited ?? [:] {
             inherited[sink] = departed.removeValue(forKey: former)?.shard
-            if inherited[sink] == nil {
-                throw GraphError("no dataflow has handed over its pending changes for sink \(sink.label)")
-            }
+            if inherited[sink] == nil { throw GraphError("no dataflow has left changes for sink \(sink.label)") }
         }
         // Changes that are still kept for these sinks come from builds that were given up.
         let names = Set(setup.nodes.compactMap { if case .sink(let sink) = $0.kind { sink.id } else { nil } })
