@@ -4,7 +4,7 @@ internal import Synchronization
 /// Where a node keeps its own data and keys. No statement reaches these, whatever rights its author has, because they
 /// hold the rows of all tables and the ways to log in as anybody.
 package final class ProtectedLocations: Sendable, Equatable {
-    /// What only the running node knows.
+    /// The protected locations that only the running node knows.
     package struct Catalog: Sendable {
         /// The paths of the files that statements name as secrets.
         let secretFiles: @Sendable () -> [String]
@@ -22,7 +22,7 @@ package final class ProtectedLocations: Sendable, Equatable {
 
     /// Files, and folders with all that they contain. They need not exist.
     let paths: [String]
-    /// Variables of the environment.
+    /// The names of the protected environment variables.
     let variables: Set<String>
     /// Folders in buckets, as `s3://BUCKET/PREFIX/`.
     let buckets: [String]
@@ -42,7 +42,7 @@ package final class ProtectedLocations: Sendable, Equatable {
 
     package static func == (left: ProtectedLocations, right: ProtectedLocations) -> Bool { left === right }
 
-    /// Call it before the node runs.
+    /// Sets the source of the locations that only the running node knows. Call it before the node runs.
     package func follow(_ catalog: Catalog) { self.catalog.withLock { $0 = catalog } }
 
     var secretFiles: [String] { catalog.withLock { $0 }?.secretFiles() ?? [] }

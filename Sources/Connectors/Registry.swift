@@ -4,7 +4,7 @@ internal import Reading
 
 /// An item of a plug-in that is a connector, or a part of one.
 package protocol ConnectorMaker: Sendable {
-    /// nil if another item makes it.
+    /// Returns the connector, or nil if another item of the plug-in makes it.
     func connector(secrets: Secrets) -> (any ConnectorKind)?
 }
 

@@ -2,11 +2,12 @@ package import Actors
 internal import Dataflow
 internal import Glibc
 
-/// What statements may use and not hold: a password, a key. They name a file or a variable of the environment, and each node looks there.
+/// Reads the secrets that statements refer to, such as passwords and keys. A statement must not contain a secret, so it
+/// names a file or an environment variable, and each node reads the secret from there.
 package struct Secrets: Sendable {
     private let folders: FileFolders
 
-    /// Longer files are refused.
+    /// The size limit of a secret's file.
     private static let bytesMax = 65_536
 
     /// - Parameter folders: what sources may read files of.

@@ -40,7 +40,7 @@ extension KafkaConnector: RetentionReportingConnector {
 }
 
 extension DatabaseConnector: RetentionReportingConnector {
-    /// For so long it watches the server's log grow.
+    /// How long the server's log is watched to measure its growth.
     private static let watchTime: Duration = .seconds(2)
 
     func upstreamRetention(_ probe: Probe) async throws(ConnectorError) -> UpstreamRetention {

@@ -3,24 +3,31 @@ internal import Dataflow
 internal import Log
 internal import Synchronization
 
-/// One run of a ``CaptureSource``.
+/// One run of a ``CaptureSource``: the loop that reads a database's change stream and appends the changes to the log.
+///
+/// The source connects, claims the replication slot and calls ``run()``, which returns only by throwing. Each pass of
+/// the loop checks whether the tables were altered, takes the transactions that were read, adds the chunks of running
+/// copies that are ready, and submits all of this as one batch. Then the pass reads the stream again.
+///
+/// A batch contains the stream's position together with the records that the position covers, so the next run continues
+/// where the log ends. The database is told that it may discard changes only after the log has synced them.
 final class Capture {
     let source: CaptureSource
     private let session: any DatabaseSession
     let task: SourceTask
     let stream: any ChangeStream
     let leases: ChunkLeases
-    /// The readers of chunks that have nothing to do.
+    /// The connections for reading chunks that are not in use.
     var idle: [DatabaseLink] = []
-    /// The table whose turn it is to get a reader.
+    /// Selects the table that gets the next free reader, so that the copies share the readers.
     var served: Int = 0
-    /// What each table's status says.
+    /// The text that each table's status shows at present.
     private var shown: [String: String] = [:]
     private let watch: CatalogueWatch
     /// The phases that the log has, by topic. nil before the first declaration.
     private var declared: [String: SourcePhase]?
 
-    /// The offset that the log has synced.
+    /// Holds the stream offset up to which the log has synced the captured changes.
     private final class Synced: Sendable {
         let offset: Atomic<UInt64> = Atomic(0)
     }

@@ -2,7 +2,8 @@ internal import Actors
 internal import Dataflow
 internal import Log
 
-/// What nodes do for a capture beside its task.
+/// The work that nodes do for a capture outside its main task, such as reading chunks of a copy and watching how much
+/// of the server's log the replication slot retains.
 extension CaptureSource: AuxiliaryTaskSource {
     private static let watchInterval: Duration = .seconds(2)
 

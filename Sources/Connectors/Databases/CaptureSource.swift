@@ -2,10 +2,15 @@ internal import Actors
 internal import Dataflow
 internal import Log
 
-/// Captures the changes of a database's tables from one stream, and copies the rows that they had before.
+/// The source for change data capture from PostgreSQL and MySQL. It reads the changes of a group of tables from one
+/// stream, and copies the rows that the tables had before.
+///
+/// ``run(_:)`` checks the server's settings and the user's rights, and then hands the stream to a ``Capture``. Before
+/// it touches the stream, it appends to the log: a task that was replaced fails at that append, and so cannot take the
+/// stream from its successor. The source also stops if another installation reads the same replication slot.
 struct CaptureSource: SplitSource {
     let access: DatabaseAccess
-    /// Of any table of the group.
+    /// The options of one table of the group. Any table will do.
     let options: OptionValues
 
     static let streamName: String = "stream"
@@ -96,7 +101,7 @@ struct CaptureSource: SplitSource {
 }
 
 extension TableSchema {
-    /// The database's table that feeds it.
+    /// The name of the database table that feeds this table.
     var remoteName: String { options["table"] ?? name }
 
     /// What a copy knows its columns by. One that was dropped and added again does not read its old values, so it has

@@ -1,4 +1,5 @@
-/// What the log keeps of a captured table, under the name `table/TOPIC`. This is a stored format.
+/// The state of a captured table that must survive a restart, such as its column mapping and the progress of its copy.
+/// The log stores the state as the position `table/TOPIC`. This is a stored format.
 struct CaptureState: Sendable, Equatable, Codable {
     /// How far a copy has come.
     struct Copy: Sendable, Equatable, Codable {
@@ -37,7 +38,7 @@ struct CaptureState: Sendable, Equatable, Codable {
     var described: UInt64
     /// The columns of the stream's last rows, if it names them.
     var sent: [RemoteColumn] = []
-    /// nil if the table has all rows.
+    /// The progress of the table's copy, or nil if the table has all its rows.
     var copy: Copy?
     /// Whether changes were left out, so that it must be copied when it can be read again.
     var hasGap: Bool = false
@@ -52,7 +53,7 @@ struct CaptureState: Sendable, Equatable, Codable {
     var numbering: RowNumbers.Start?
     /// See ``RowEncoder/refused``.
     var refused: Set<UInt64>?
-    /// Why the newest copy removes no rows.
+    /// The reason why the newest copy must not remove rows, if there is one.
     var misfit: SchemaMismatch?
     /// Whether the stream has had a column that the catalogue did not show.
     var hasMissedColumn: Bool?

@@ -2,38 +2,42 @@ internal import Actors
 internal import Dataflow
 internal import Log
 
-/// A table that a stream feeds.
+/// Everything that a running ``Capture`` knows about one of its tables: the stored state, the records that wait to be
+/// appended, the running copy, and the problems to show in the status.
+///
+/// Only ``state`` is needed after a restart. Changing it sets ``isChanged``, and the capture then adds the state to its
+/// next batch.
 final class CapturedTable {
     var fed: FedTable { didSet { rows.write(for: fed.schema) } }
-    /// The option `table`.
+    /// The name of the table in the database, from the option `table`.
     let name: String
     let rows: RowEncoder
-    /// nil until the database's table was found.
+    /// The state that the log stores. It is nil until the database's table has been found.
     var state: CaptureState? { didSet { if state != oldValue { isChanged = true } } }
     /// Whether the log lacks the newest ``state``.
     var isChanged: Bool = false
-    /// Why it gets no records.
+    /// The reason why the table gets no records, or nil if it gets them.
     var trouble: String?
     /// Whether its status shows a failure, such as columns that keep their last values.
     var isFailing: Bool = false
-    /// How it may differ although it gets records.
+    /// The ways in which the table may differ from the database's table although it gets records.
     var warnings: [String] = []
     /// How the database's columns differ from ours, and what the log last got of that.
     var changes: [SchemaChange]?
     var toldChanges: [SchemaChange] = []
     /// See ``TableBinding/mayOverflow(_:)``.
     var mayOverflow: Bool = false
-    /// From before it was last described.
+    /// The table's fingerprint in the catalogue, taken before the table was last described.
     var fingerprint: String?
     /// Whether it has begun with the rows that were there.
     let hasOldRows: Bool
-    /// nil unless chunks are being read.
+    /// The running copy, or nil if no chunks are being read.
     var copy: TableCopy? { willSet { if newValue == nil, copy?.mayRevive == true { state?.copy?.mayRevive = true } } }
-    /// See ``FirstCopyMarker``.
+    /// Whether the table has been complete before. See ``FirstCopyMarker``.
     var wasComplete: Bool = false
     /// Whether its partitions have a ``RecordMarker/hold`` that has not ended.
     var isHeld: Bool = false
-    /// What this run of the task has last told the log.
+    /// The phase that this run of the task has last declared to the log.
     var declaredPhase: SourcePhase?
     /// The number of the transaction of each committed record in ``rows``, and of the records in ``committed``.
     var commitNumbers: [Int32] = []
@@ -59,7 +63,8 @@ final class CapturedTable {
     }
     /// Whether the end of its copy removes the rows that the database no longer has.
     var followsDeletions: Bool { state?.misfit == nil && !fed.schema.takesInsertsOnly }
-    /// Its first chunk shows that there are more, and that they fit into memory.
+    /// Whether other nodes should read chunks of the copy. They are asked only after the first chunk, which shows that
+    /// there are more chunks and that a chunk fits into memory.
     var wantsHelp: Bool {
         copy != nil && state?.copy?.isShared == true && state?.copy?.after != nil && number("tasks") > 1
     }

@@ -2,26 +2,30 @@ internal import Actors
 internal import Dataflow
 internal import Log
 
-/// The tables of one stream, and the transaction that it is reading.
+/// Collects the rows of a change stream's transactions for the tables that the stream feeds.
+///
+/// A ``ChangeStream`` adds the rows of the transaction that it is reading, and then commits or withdraws them. Between
+/// two transactions, the ``Capture`` moves the committed records into a batch with ``take(into:)``, so a batch never
+/// has only a part of a transaction. The records of a large transaction wait in a ``RecordSpool`` on disk.
 final class CapturedTables {
     let all: [CapturedTable]
-    /// It grows whenever a table's fields may have changed.
+    /// A counter that grows whenever the fields of a table may have changed.
     var version: Int = 0
     let session: any DatabaseSession
     unowned let stream: any ChangeStream
     let task: SourceTask
     let server: String
-    /// The option `transaction_memory`.
+    /// The memory limit in bytes, from the option `transaction_memory`.
     let bytesMax: Int
     private var touched: [CapturedTable] = []
-    /// Of the transactions that were read since ``take(into:)``.
+    /// The size of the transactions that were committed since the last call of ``take(into:)``.
     private(set) var committedBytes: Int = 0
     /// The number of the last transaction. Within one append, these numbers give the order of commits.
     var commitNumber: Int32 = 0
-    /// It is replaced after each transaction that has used it.
+    /// The temporary file for large transactions. It is replaced after each transaction that has used it.
     private var spool: RecordSpool = RecordSpool()
 
-    /// What a transaction has for one table.
+    /// The records that a transaction has for one table, on disk and in memory.
     typealias Part = (table: CapturedTable, spooled: [PackedRecords], records: RecordSet)
 
     /// A stream hands over its transactions when they have so many bytes.
@@ -106,7 +110,7 @@ final class CapturedTables {
         }
     }
 
-    /// Call it between two transactions.
+    /// Moves the records of the committed transactions into `batch`. Call it only between two transactions.
     func take(into batch: inout TaskBatch) throws(ConnectorError) {
         let placed: RecordSpool = RecordSpool()
         for table in all where table.rows.size > 0 || !table.committed.isEmpty {

@@ -18,7 +18,7 @@ final class CatalogueWatch {
     /// The earliest times for the next look for lost keys, and for the next look at the fingerprints.
     private var keysAllowed: Instant = .now
     private var fingerprintsAllowed: Instant = .now
-    /// The same for a look that records wait for.
+    /// The earliest time for the next check of the catalogue that records have to wait for.
     private var vouchingAllowed: Instant = .now
     /// When the fingerprints are read although the stream has given no reason.
     private var routineDue: Instant = .now
@@ -88,7 +88,7 @@ final class CatalogueWatch {
         }
     }
 
-    /// Call it about twice a second.
+    /// Checks the catalogue for changes of the tables, if a check is due. Call it about twice a second.
     func look(at tables: CapturedTables, behindSince: Int64?, into batch: inout TaskBatch) throws(ConnectorError) {
         tables.settleClaims(at: stream.position.offset)
         let now: Instant = .now

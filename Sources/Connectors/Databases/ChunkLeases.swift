@@ -2,9 +2,12 @@ internal import Actors
 internal import Dataflow
 internal import Synchronization
 
-/// A chunk of a first copy that another node reads and appends (decision 42).
+/// A chunk of a table's first copy that another node, the helper, reads and appends (decision 42).
+///
+/// The lease moves through the cases of ``Stage``: the chunk's bounds are found, the helper gets an ``Order``, and the
+/// helper appends the rows together with an ``Answer``. Orders and answers travel as positions in the log.
 final class ChunkLease: Sendable {
-    /// What the helper is to read.
+    /// Tells the helper which rows to read.
     struct Order: Sendable, Codable {
         let ticket: UInt64
         let server: String
@@ -42,7 +45,7 @@ final class ChunkLease: Sendable {
 
     var stage: Stage { state.withLock { $0 } }
 
-    /// Nothing follows its last two stages.
+    /// Moves to the next stage, unless the lease is already settled or abandoned. These two stages are final.
     func advance(to next: Stage) {
         state.withLock { stage in
             switch stage {
@@ -56,10 +59,11 @@ final class ChunkLease: Sendable {
     static let (wanted, orderPrefix, answerPrefix): (String, String, String) = ("help", "order/", "answer/")
 }
 
-/// The stream's side of all leases.
+/// Manages the ``ChunkLease``s of a capture on the node that reads the stream. It asks other nodes for help, gives
+/// chunks to the nodes that offer it, and takes a chunk back from a helper that is too slow.
 final class ChunkLeases {
     private let task: SourceTask
-    /// By helper.
+    /// The current lease of each helper, by the helper's name.
     private var leases: [String: ChunkLease] = [:]
     private var offers: Set<String> = []
     private var failed: Set<String> = []

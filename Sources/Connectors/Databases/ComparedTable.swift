@@ -97,8 +97,11 @@ extension DatabaseConnector: ComparingConnector {
     }
 }
 
-/// A database's table, for comparing it with ours. Both sides sort their rows into buckets by key, and sum up hashes of
-/// their texts. Only buckets with different sums are read. Typed values then decide, so another spelling costs only time.
+/// The database's side when a table is compared with its copy in Dataprism.
+///
+/// Both sides sort their rows into buckets by key, and sum up hashes of the rows' texts. Only the buckets whose sums
+/// differ are read. The typed values then decide whether rows differ, so a value that the database spells differently
+/// only costs time.
 private struct ComparedTable: RemoteSide {
     enum Role: Sendable {
         case source(TableSchema, pollsEvery: Duration?)

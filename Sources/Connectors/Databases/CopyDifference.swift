@@ -49,7 +49,7 @@ private struct CopyComparison {
     private let copy: [PackedRecords]
     /// For each record of each chunk of the copy, whether the table has that row already.
     private var isUnchanged: [[Bool]]
-    /// For each partition, the offsets of the rows that the copy lacks.
+    /// For each partition, the offsets of the rows that the new copy no longer has.
     private var goneRows: [[Int64]]
 
     init(_ table: FedTable, _ task: SourceTask, offsets: [Range<Int64>], copy: [PackedRecords]) {

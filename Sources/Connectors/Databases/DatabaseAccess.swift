@@ -1,7 +1,8 @@
 internal import Actors
 internal import Dataflow
 
-/// Where a database is, and how to log in.
+/// The address of a database server and the settings for logging in, taken from a connector's options. Sources and
+/// sinks open their sessions with ``connect()``.
 struct DatabaseAccess: Sendable {
     enum Security: String, Sendable, CaseIterable { case disable, prefer, require, verify = "verify-full" }
 
@@ -47,10 +48,10 @@ struct DatabaseAccess: Sendable {
             options.text("sslmode").flatMap(Security.init) ?? (options.text("ssl_ca_pem") == nil ? .prefer : .verify)
     }
 
-    /// The user's own publication in PostgreSQL.
+    /// The PostgreSQL publication that the user has named, or nil if Dataprism manages the publications.
     var publication: String? { options.text("publication") }
 
-    /// Call it on a ``DedicatedThread``.
+    /// Opens a session. The call blocks, so make it on a ``DedicatedThread``.
     func connect() async throws(ConnectorError) -> any DatabaseSession { try kind.init(self, hosts: await hosts()) }
 
     func hosts() async throws(ConnectorError) -> [String] {
@@ -68,13 +69,13 @@ struct DatabaseAccess: Sendable {
         return try outbound.secrets.value(reference)
     }
 
-    /// A secret for a library that reads only files.
+    /// Provides the secret that `option` names as a file, for a library that reads secrets only from files.
     func file(_ option: String) throws(ConnectorError) -> SecretFile? {
         guard let text: String = try secret(option) else { return nil }
         return try SecretFile(text)
     }
 
-    /// An error of the server, or of the way there.
+    /// Makes an error for a failure of the server or of the network. Its message names the server.
     func failure(_ message: String) -> ConnectorError {
         var line: String = message.split(whereSeparator: \.isWhitespace).joined(separator: " ")
         if security == .verify, Self.certificateFaults.contains(where: line.lowercased().contains) {

@@ -3,7 +3,11 @@ internal import Dataflow
 internal import Log
 internal import Reading
 
-/// Tables of a relational database: their changes as sources, and their rows as the target of sinks.
+/// The connector for PostgreSQL and MySQL. It declares and checks the options, and makes the sources and sinks.
+///
+/// A source captures a table's changes (``CaptureSource``), or polls the table if it has the option `cursor`
+/// (``PollingSource``). A sink keeps a table equal to its input (``DatabaseSink``). What differs between the databases
+/// is behind ``DatabaseSession``.
 struct DatabaseConnector: ConsumingConnector {
     let description: ConnectorDescription
     let kind: any (DatabaseSession & SendableMetatype).Type

@@ -54,7 +54,8 @@ final class DatabaseEnds: EndFinder {
     }
 }
 
-/// A polled table has no place in its server's log. Its offsets are times: a poll has all that was committed when it began.
+/// Finds the end of a polled table's input. Such a table has no position in the server's log, so its offsets are times:
+/// a poll sees everything that was committed when the poll began.
 struct PollEnds: EndFinder {
     static var now: UInt64 { UInt64(MonotonicClock.nanoseconds) }
 

@@ -1,10 +1,11 @@
 internal import Actors
 internal import Dataflow
 
-/// A connection to a database, and what differs from one database to the next.
+/// A connection to a relational database. The protocol hides what differs between PostgreSQL and MySQL, so that
+/// capture, polling, sinks and comparisons are written once.
 ///
-/// Its calls block, so it lives on a ``DedicatedThread``. They end soon after the task is cancelled. After an error, a
-/// transaction may still be open.
+/// The calls block, so a session is used on a ``DedicatedThread``. A call ends soon after its task is cancelled. After
+/// an error, a transaction may still be open.
 protocol DatabaseSession: AnyObject, TransactionLister {
     /// The name of the connector, the name of the product, and its usual port.
     static var product: (connector: String, name: String, port: Int) { get }
@@ -15,7 +16,7 @@ protocol DatabaseSession: AnyObject, TransactionLister {
     init(_ access: DatabaseAccess, hosts: [String]) throws(ConnectorError)
 
     var version: String { get }
-    /// Tells this server from any other.
+    /// Returns a text that distinguishes this server from every other server.
     func identity() throws(ConnectorError) -> String
 
     // MARK: Statements
@@ -24,7 +25,7 @@ protocol DatabaseSession: AnyObject, TransactionLister {
     /// Adds the rows of a query to `rows`, until that has more than `bytesMax` and cannot make room. Returns whether it
     /// has all. If not, the session is of no more use.
     func read(_ select: String, into rows: RowEncoder, bytesMax: Int) throws(ConnectorError) -> Bool
-    /// nil if there is no such table.
+    /// Reads a table's description from the catalogue. Returns nil if there is no such table.
     func describe(_ name: String) throws(ConnectorError) -> RemoteTable?
     /// The users' tables, with only their names. Partitions and views are left out.
     func tables() throws(ConnectorError) -> [RemoteTable]
@@ -70,7 +71,7 @@ protocol DatabaseSession: AnyObject, TransactionLister {
     var hasMetDuplicate: Bool { get }
     /// How many rows the last statement has changed.
     var changedCount: Int { get }
-    /// The schema of a table whose name has none.
+    /// Returns the schema in which a table is looked up if its name has no schema.
     func standardSchema() throws(ConnectorError) -> String
     /// The type of a new table's column.
     ///
@@ -78,7 +79,8 @@ protocol DatabaseSession: AnyObject, TransactionLister {
     func typeName(for column: ColumnSchema, keyCount: Int) -> String
     /// The part of an `ALTER TABLE` that changes only a column's type.
     func widening(_ column: RemoteColumn, of table: RemoteTable, to type: String) throws(ConnectorError) -> String
-    /// It gets the names of the sink's key, and of its other columns.
+    /// Finds out what a sink must know about `table`. `key` names the sink's key columns, and `others` its other
+    /// columns.
     func traits(of table: RemoteTable, key: [String], others: [String]) throws(ConnectorError) -> TargetTraits
     /// What follows the rows of an `INSERT`, so that they replace those with the same key, and no others.
     func upsertClause(key: [String], others: [String], in table: RemoteTable) -> String
@@ -146,9 +148,9 @@ struct TargetTraits: Sendable {
     var casts: [String: String] = [:]
 }
 
-/// Which transactions a read has seen.
+/// Tells which transactions were visible to a read of the database.
 struct DatabaseSnapshot: Sendable {
-    /// It gets a transaction's id, and the offset of its end.
+    /// Returns whether the read has seen the transaction with this id, which ends at this offset.
     let sees: @Sendable (_ id: UInt32, _ end: UInt64) -> Bool
 }
 
@@ -163,14 +165,18 @@ struct StreamPosition: Sendable, Equatable, Codable {
     /// The last transaction before it, which a server with another history does not have. nil if it is not known.
     var last: Commit?
 
-    /// Both are 0 for none.
+    /// Identifies a commit. Both numbers are 0 if there is no commit.
     struct Commit: Sendable, Equatable, Codable {
         var offset: UInt64 = 0
         var time: Int64 = 0
     }
 }
 
-/// The committed changes of a database, in order.
+/// Delivers the committed changes of a database in the order of their commits: a replication slot in PostgreSQL, and
+/// the binary log in MySQL.
+///
+/// A ``Capture`` reads transactions from the stream into its ``CapturedTables``, appends them to the log together with
+/// ``position``, and confirms the offset once the log has synced it.
 protocol ChangeStream: AnyObject {
     /// Whether another installation reads this stream. That happens if one's log is a copy of the other's.
     ///
@@ -184,14 +190,14 @@ protocol ChangeStream: AnyObject {
         -> String?
     /// The same place in the log of this server, if that is a replica of the position's. Otherwise nil.
     func find(_ other: StreamPosition, on server: String) throws(ConnectorError) -> StreamPosition?
-    /// Behind the last transaction that was read.
+    /// The position after the last transaction that was read.
     var position: StreamPosition { get }
     /// Adds whole transactions to their tables. Returns when there are some and no more are waiting, when the tables
     /// have enough, or after about this time. Its answer is the commit time of the last one if more are waiting.
     func read(into tables: CapturedTables, timeout: Duration) async throws(ConnectorError) -> Int64?
     /// Tells the server that all before this offset is safe.
     func confirm(_ offset: UInt64) throws(ConnectorError)
-    /// The offset of the log's end.
+    /// Returns the offset at which the database's log ends now.
     func end() throws(ConnectorError) -> UInt64
     /// How much of its log the server keeps for this stream.
     func heldBytes() throws(ConnectorError) -> Int64?
@@ -201,7 +207,7 @@ protocol ChangeStream: AnyObject {
     func fingerprints(of names: [String]) throws(ConnectorError) -> [String]
     /// Since when the stream has given reason to ask for ``tablesWithoutIdentity()`` again. nil if it has given none.
     var keysInDoubtSince: ContinuousClock.Instant? { get }
-    /// The same for ``fingerprints(of:)``.
+    /// Since when the stream has given reason to call ``fingerprints(of:)`` again, or nil if it has given none.
     var tablesInDoubtSince: ContinuousClock.Instant? { get }
     /// Whether a transaction that may have altered the tables may have committed before the last one that was told.
     var mayHideAlteration: Bool { get }
@@ -217,7 +223,7 @@ protocol ChangeStream: AnyObject {
     /// Has the server log a table's changes. It must never make a statement of the database's users fail.
     /// Returns a text that stays the same as long as the server does so without a gap.
     func include(_ table: RemoteTable) throws(ConnectorError) -> String
-    /// Which changes of any table the log may lack.
+    /// Describes the changes, of whichever table, that the database's log may lack.
     func caveat() throws(ConnectorError) -> String?
     /// The ids of the tables whose updates the server refuses until they are included anew.
     func tablesWithoutIdentity() throws(ConnectorError) -> [UInt32]
@@ -225,11 +231,11 @@ protocol ChangeStream: AnyObject {
     func excludeUpdates(of id: UInt32) throws(ConnectorError)
     /// Undoes ``include(_:)`` for all other tables.
     func keepOnly(_ tables: [RemoteTable]) throws(ConnectorError)
-    /// Removes all that was made on the server.
+    /// Removes everything that the stream has created on the server.
     func remove() async throws(ConnectorError)
 }
 
-/// A stream that tells alterations itself needs none of these.
+/// Default implementations for a stream that reports alterations of tables itself.
 extension ChangeStream {
     var keysInDoubtSince: ContinuousClock.Instant? { nil }
     var tablesInDoubtSince: ContinuousClock.Instant? { nil }

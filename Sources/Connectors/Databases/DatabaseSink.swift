@@ -2,11 +2,12 @@ internal import Actors
 internal import Dataflow
 internal import Reading
 
-/// Writes each batch to a table in one transaction, together with a mark that says so.
+/// Keeps a database table equal to a sink's input, exactly once. Each batch is written in one transaction, together
+/// with a marker row that records the batch as written.
 ///
-/// A batch's note is a random name for its row among the marks, and its number. A sink that begins anew gets a new
-/// name, so it never takes another's mark for its own.
-/// The numbers have no gaps, so the mark also shows whether the server has lost batches.
+/// The note that the log stores for a batch has a random name, which identifies the sink's marker row, and the batch's
+/// number. A sink that begins anew gets a new name, so it never mistakes another sink's marker for its own. The numbers
+/// have no gaps, so the marker also shows whether the server has lost batches.
 actor DatabaseSink: SinkTarget {
     private let sink: SinkDefinition
     private let name: String

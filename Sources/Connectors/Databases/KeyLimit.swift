@@ -1,7 +1,9 @@
 internal import Dataflow
 
-/// The values that a column of our key can have. A record with another has no partition of its own. It is refused for
-/// good, or it would come alive in the wrong partition when the column is widened.
+/// The range of values that a key column of the source's table can hold.
+///
+/// A record whose key is outside the range has no correct partition. The record is refused permanently, because
+/// otherwise it would become a row in the wrong partition when the column is widened.
 enum KeyLimit {
     case number(most: UInt64)
     case characters(Int)

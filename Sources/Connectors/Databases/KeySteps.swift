@@ -1,9 +1,9 @@
 internal import Actors
 internal import Log
 
-/// What many records do to the keys of a table, divided by key into shares that each fit into memory.
+/// Records what each of many records does to its key, in shares of the keys that each fit into memory.
 ///
-/// The steps wait in a temporary file. So a table of any size is compared with one pass over its records.
+/// The steps wait in a temporary file, so a table of any size can be compared with one pass over its records.
 final class KeySteps {
     struct Step: BitwiseCopyable {
         enum Kind: UInt8 {

@@ -2,11 +2,12 @@ internal import Actors
 internal import Dataflow
 internal import Synchronization
 
-/// The sessions that a node's sinks share, if they log in to one database in the same way.
+/// A pool of database sessions. The sinks of a node share the sessions if they log in to the same database in the same
+/// way.
 actor LinkPool {
     private let access: DatabaseAccess
     private var idle: [DatabaseLink] = []
-    /// Since when each of the others has been in use.
+    /// The time since which each busy session has been in use.
     private var busy: [ObjectIdentifier: ContinuousClock.Instant] = [:]
     /// The tickets of the calls that wait, in order.
     private var line: [Int] = []

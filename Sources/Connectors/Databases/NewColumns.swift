@@ -1,8 +1,10 @@
 internal import Actors
 internal import Dataflow
 
-/// The columns that a database's table has got, for a source that follows them. Their values go into the log at once, where no
-/// query sees them. So the release that adds them needs no copy. This is a stored format.
+/// The columns that were added to a database's table, for a source that follows new columns.
+///
+/// Their values go into the log at once, although no query sees them yet. The release that adds the columns to the
+/// source therefore needs no new copy of the table. This is a stored format.
 struct NewColumns: Sendable, Equatable, Codable {
     struct Column: Sendable, Equatable, Codable {
         let id: Int
@@ -45,7 +47,7 @@ struct NewColumns: Sendable, Equatable, Codable {
         return names.contains(remote.name) || declined?[remote.id].map(names.contains) == true
     }
 
-    /// What the source tells of a column that it does not read yet.
+    /// Returns the schema change that the source reports for a column that it does not read yet.
     func change(for remote: RemoteColumn) -> SchemaChange {
         var change = SchemaChange(.added, schema(of: remote))
         if !columns.contains(where: { $0.id == remote.id }), written.contains(remote.name.lowercased()) {
@@ -54,7 +56,7 @@ struct NewColumns: Sendable, Equatable, Codable {
         return change
     }
 
-    /// As our table needs it.
+    /// Returns the column as the source's table must declare it.
     func schema(of remote: RemoteColumn) -> ColumnSchema {
         var column: ColumnSchema = hasFormerNodes == true ? remote.schema() : remote.foundSchema()
         guard let text: String = columns.first(where: { $0.id == remote.id })?.value,
@@ -64,7 +66,7 @@ struct NewColumns: Sendable, Equatable, Codable {
         return column
     }
 
-    /// Ask before ``follow(_:after:_:for:isSure:)``.
+    /// Returns how the field gets its values. Call it before ``follow(_:after:_:for:isSure:)``.
     func filling(of field: TableBinding.Field) -> Filling {
         let new: Column? = columns.first { $0.id == field.remote.id && $0.name == field.own.name }
         let wanted: Expression? = schema(of: field.remote).defaultValue

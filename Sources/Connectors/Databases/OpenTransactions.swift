@@ -55,7 +55,8 @@ struct OpenTransactions: Equatable, Codable {
         }
     }
 
-    /// Call it when the table's cursor has begun anew.
+    /// Forgets the cursor values from which the transactions' rows must be read. Call it when the table's cursor has
+    /// started again from a lower value.
     mutating func forgetFloors() {
         for index in entries.indices { entries[index].floor.value = nil }
     }

@@ -30,7 +30,7 @@ struct PollingSource: SplitSource {
         var wasUnique: Bool?
         /// Whether a pass over all rows must keep those that it cannot replace. After a reset, it need not.
         var protectsRows: Bool?
-        /// Why the newest such pass removes no rows.
+        /// The reason why the newest pass over the whole table must not remove rows, if there is one.
         var misfit: SchemaMismatch?
         var binding: TableBinding?
         var changes: [SchemaChange]?
@@ -335,7 +335,7 @@ struct PollingSource: SplitSource {
         position.transactions = transactions
     }
 
-    /// An expression for the least value of a pass.
+    /// Returns the SQL expression for the lowest cursor value that a pass reads.
     private func start(
         _ passed: String, _ column: RemoteColumn, _ fed: FedTable, _ session: any DatabaseSession
     ) throws(ConnectorError) -> String {

@@ -3,7 +3,8 @@ internal import Dataflow
 internal import Glibc
 internal import Log
 
-/// A temporary file for records that are too many for memory. It is gone with the last of them.
+/// A temporary file for records that do not fit into memory. The file goes away when none of its records is in use any
+/// more.
 final class RecordSpool {
     /// More bytes of one transaction than this go to a file, and about so many make one chunk there.
     static let memoryBytes: Int = 16 << 20

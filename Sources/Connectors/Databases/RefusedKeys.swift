@@ -14,7 +14,7 @@ struct RefusedKeys: Sendable, Equatable {
 
     var isEmpty: Bool { hashes.isEmpty }
 
-    /// - Parameter key: the texts of the key's fields.
+    /// Returns whether the newest row of a key may have been refused. `key` has the texts of the key's fields.
     func mayContain(_ key: [[UInt8]?]) -> Bool { hashes.contains(Self.anyKey) || hashes.contains(Self.hash(of: key)) }
 
     mutating func insert(_ key: [[UInt8]?]) { formUnion([Self.hash(of: key)]) }

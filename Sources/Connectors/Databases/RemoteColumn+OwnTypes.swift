@@ -8,7 +8,7 @@ extension RemoteColumn {
     /// How its texts compare. nil for a plain text, and for the types that are no texts here.
     var ownType: TypeModifier? { postgresOwnType ?? mysqlOwnType }
 
-    /// The column that a source gets if it names none.
+    /// Returns the column as a source gets it if the source's statement declares no columns.
     func foundSchema(isKey: Bool = false) -> ColumnSchema {
         var column: ColumnSchema = schema(isKey: isKey)
         column.modifier = ownType ?? modifier

@@ -5,18 +5,18 @@ internal import Reading
 /// A column of a database's table.
 struct RemoteColumn: Sendable, Equatable, Codable {
     var name: String
-    /// It stays when the column is renamed.
+    /// The column's id, which stays the same when the column is renamed.
     var id: Int
-    /// Its type as the database names it.
+    /// The column's type, as the database names it.
     var declared: String
-    /// The type that holds its values here.
+    /// The type that holds the column's values in Dataprism.
     var type: DataType
     var modifier: TypeModifier?
-    /// Whether the database's log has its values.
+    /// Whether the database's log has the column's values.
     var isLogged: Bool = true
     /// The character set of its values in that log, if they are not in UTF-8.
     var charset: String?
-    /// It changes with each statement that alters the column.
+    /// A text that changes with each statement that alters the column.
     var stamp: String?
     /// The texts of an `enum` or a `set`, if ``declared`` does not spell them exactly.
     var labels: [String]?
@@ -51,9 +51,9 @@ struct RemoteTable: Sendable, Equatable, Codable {
     var hiddenCount: Int?
     /// The columns that the log names for a row that is changed or deleted.
     var identity: [String] = []
-    /// Where its rows are stored, by partition.
+    /// The file in which the database stores the rows of each partition.
     var files: [String: String] = [:]
-    /// The partitions that may have come with rows.
+    /// The partitions that may have had rows when they were attached.
     var attached: [String] = []
     /// By the id of a column that was added without a rewrite: its value in the earlier rows, unless that is NULL. nil in the
     /// place of a text if the partitions differ.
@@ -66,7 +66,7 @@ struct RemoteTable: Sendable, Equatable, Codable {
     var obstacle: String?
     /// Why the server would refuse its users' updates if the log had them, and what to do. ``identity`` is empty then.
     var identityProblem: String?
-    /// Which of its changes the log lacks.
+    /// Describes the changes of this table that the database's log lacks.
     var caveat: String?
 
     var fullName: String { "\(schema).\(name)" }
@@ -76,7 +76,7 @@ struct RemoteTable: Sendable, Equatable, Codable {
         (uniques ?? [key]).contains { !$0.isEmpty && $0.allSatisfy(names.contains) }
     }
 
-    /// Only if no column has just this name, the case of letters does not count.
+    /// Finds a column by name. If no column has exactly this name, the search ignores the case of letters.
     subscript(name: String) -> RemoteColumn? {
         columns.first { $0.name == name } ?? columns.first { $0.name.lowercased() == name.lowercased() }
     }

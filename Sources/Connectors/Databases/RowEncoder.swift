@@ -4,7 +4,10 @@ internal import Glibc
 internal import Log
 internal import Reading
 
-/// Turns the rows of a database into records of one table. Put the text of each field into ``cells``, then ``add``.
+/// Turns the rows of a database into the log records of one table.
+///
+/// The caller puts the text of each field into ``cells`` and calls ``add()``, or fills ``former`` and calls
+/// ``addDeletion()``. The records collect in the encoder until the caller removes them with ``take(from:)``.
 final class RowEncoder {
     /// A value's text, as SQL reads it. A binary value of MySQL is the bytes themselves.
     struct Cell {
@@ -12,7 +15,7 @@ final class RowEncoder {
         var count: Int
 
         static var null: Cell { Cell(start: nil, count: -1) }
-        /// The row keeps the value that it has.
+        /// The cell for a value that the database has left out because it did not change. The row keeps its value.
         static var kept: Cell { Cell(start: nil, count: -2) }
 
         var isKept: Bool { count == -2 }
@@ -22,14 +25,14 @@ final class RowEncoder {
     private enum Form: UInt8 { case text, number, boolean, document, exactDocument, bytes, calendar }
 
     private struct Column {
-        /// Where `"name":` is among the names.
+        /// The range of this field's `"name":` in the buffer of names.
         var (start, count): (Int, Int)
         var form: Form
         var isKey: Bool
     }
 
     private(set) var fields: [TableBinding.Field] = []
-    /// The row to add, and what it was before.
+    /// The cells of the row to add, and the cells of that row before the change.
     private(set) var (cells, former): (UnsafeMutablePointer<Cell>, UnsafeMutablePointer<Cell>) = (
         .allocate(capacity: 1), .allocate(capacity: 1)
     )
@@ -38,7 +41,7 @@ final class RowEncoder {
     var isNumbered: Bool = false
     /// Takes records away when a query has too many. Returns whether that may go on.
     var makeRoom: ((RowEncoder) -> Bool)?
-    /// Set it before the first row of a chunk.
+    /// Collects the keys of a chunk's rows. Set it before the chunk's first row.
     var keys: ChunkKeys?
     private var columns: [Column] = []
     private var names: [UInt8] = []
@@ -46,7 +49,7 @@ final class RowEncoder {
     private var frozenPrefix: [UInt8] = []
     /// The fields that read the same column as an earlier one.
     private var duplicates: [(first: Int, later: Int)] = []
-    /// Of the key's fields whose values may not fit.
+    /// The limits of the key fields whose values may not fit their columns.
     private var limits: [(index: Int, limit: KeyLimit)] = []
     /// The fields whose rows are refused if MySQL has a zero date there.
     private var strictDates: [Int] = []
@@ -55,23 +58,23 @@ final class RowEncoder {
     private(set) var size: Int = 0
     private var lengths: [RecordSet.Lengths] = []
 
-    /// A larger row becomes a dead letter.
+    /// The size limit of a record. A larger row becomes a dead letter.
     var recordBytesMax: Int = TableSchema.databaseRecordBytesMax
     /// Whether a deletion of its key comes before each row that the table refuses. A copy needs none, because its sweep
     /// removes the rows that it has not replaced.
     var removesFormerRows: Bool = false
-    /// It is up to date whenever records have just been taken.
+    /// The keys whose newest rows were refused. The set is up to date right after records were taken.
     var refused = RefusedKeys()
     /// nil unless the records are for a table with a key.
     private var validator: RowValidator?
     private var keyFields: [Int] = []
     var labels = KnownLabels()
-    /// The records before this place have been judged.
+    /// The records before this position have been validated.
     private var judged: Position = (0, 0)
     /// By the number of a record that the table refuses: the records that take its place when it is taken.
     private var substitutes: [Int: RecordSet] = [:]
 
-    /// A place between two records.
+    /// A position between two records: the number and the size of the records before it.
     typealias Position = (count: Int, size: Int)
     var mark: Position { (lengths.count, size) }
 
@@ -97,14 +100,14 @@ final class RowEncoder {
         free(buffer)
     }
 
-    /// For the records of a source.
+    /// Makes an encoder for the records of a source.
     convenience init(_ binding: TableBinding, for schema: TableSchema, isMySQL: Bool) {
         self.init(isMySQL: isMySQL)
         use(binding.loggedFields(of: schema), frozen: binding.frozen ?? [])
         write(for: schema)
     }
 
-    /// Says which table reads the records from now on.
+    /// Sets the schema of the table that reads the records from now on.
     func write(for schema: TableSchema) {
         judgeRows()
         validator = schema.primaryKey.isEmpty ? nil : RowValidator(for: schema)
@@ -197,7 +200,7 @@ final class RowEncoder {
         add()
     }
 
-    /// Deletes ``former``.
+    /// Adds a record that deletes the row in ``former``.
     func addDeletion() {
         if isNumbered {
             let start: Int = size
@@ -421,7 +424,7 @@ final class RowEncoder {
         return records
     }
 
-    /// Removes the records.
+    /// Removes the records from `start` on, and returns them.
     func take(from start: Position = (0, 0)) -> RecordSet {
         let records: RecordSet = records(from: start)
         substitutes = substitutes.filter { $0.key < start.count }

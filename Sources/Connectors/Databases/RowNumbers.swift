@@ -9,7 +9,7 @@ internal import Reading
 final class RowNumbers {
     /// What the log keeps of the last copy.
     struct Start: Sendable, Equatable, Codable {
-        /// Where our partitions ended before it.
+        /// The end offsets of the table's partitions before the copy.
         var ends: [Int64]
         var rows: Int64
         /// See ``RowNumbers/signature(of:)``.
@@ -26,7 +26,7 @@ final class RowNumbers {
     private static let head: [UInt8] = Array("{\"\(TableSchema.numberColumn)\":\"".utf8)
     private static let digits: [UInt8] = Array("0123456789abcdef".utf8)
 
-    /// With the room that a dictionary leaves free.
+    /// An estimate of the memory in use, including the free slots of the dictionaries.
     var byteCount: Int { (counts.count + former.count) * 40 }
 
     /// Call it before the rows of a new copy are numbered, and ``endCopy()`` after them.
@@ -55,7 +55,7 @@ final class RowNumbers {
         for shift in stride(from: 124, through: 0, by: -4) { text.append(digits[Int(key >> shift & 15)]) }
     }
 
-    /// With other fields, all rows get other keys.
+    /// Returns a signature of the fields. If the signature changes, all rows get other keys.
     static func signature(of fields: [TableBinding.Field]) -> [String] {
         fields.map { "\($0.own.name) \($0.own.typeName)" }
     }

@@ -8,9 +8,9 @@ internal import Reading
 ///
 /// The table's own decoder decides, so no reason for a dead letter is missed. Rows are decoded together, and no values are built.
 final class RowValidator {
-    /// A row or a deletion that was judged.
+    /// The result of validating one row or deletion.
     struct Verdict {
-        /// The number of its record in the encoder.
+        /// The index of the row's record in the encoder.
         let record: Int
         /// The texts of the key's fields. nil stands for NULL.
         let key: [[UInt8]?]

@@ -1,7 +1,7 @@
 internal import Dataflow
 internal import Reading
 
-/// How a database's statements spell values.
+/// The SQL dialect in which values are written into the statements for a database.
 enum SQLSpelling {
     case postgres, mySQL
 
@@ -15,13 +15,13 @@ enum SQLSpelling {
 /// Writes a row as `(a,b)`, and a key or a removed row as a condition.
 struct SQLRowFormat: RecordFormat {
     let spelling: SQLSpelling
-    /// By the names of the sink's columns.
+    /// The comparison for each of the sink's columns, by the column's name.
     var comparisons: [String: Comparison] = [:]
 
     /// How a condition finds a value in one column.
     struct Comparison {
         let isNull: String
-        /// The value goes between each two of these.
+        /// The fixed parts of the condition. The value is inserted between each two parts.
         let parts: [String]
         /// Whether the column has pgvector's type.
         var isVector: Bool = false

@@ -3,10 +3,11 @@ internal import Dataflow
 internal import Log
 internal import Reading
 
-/// A row of a new copy that our columns refuse, where they differ from the database's. Such a copy must remove no rows,
-/// because other columns may take them. This is a stored format.
+/// Records that a new copy has a row which the source's columns refuse, because they differ from the database's
+/// columns. Such a copy must not remove rows, since the rows may fit once the columns are altered. This is a stored
+/// format.
 struct SchemaMismatch: Sendable, Equatable, Codable {
-    /// The message of its dead letter.
+    /// The message of the row's dead letter.
     let message: String
     /// Our columns at that time. Other ones may take the row.
     let columns: [String]

@@ -3,7 +3,7 @@ internal import Dataflow
 internal import Reading
 
 extension ConnectorOption {
-    /// For the connections of sinks that write tables.
+    /// The option `follow_columns`, for the connections of sinks that write tables.
     static let followColumns: ConnectorOption = ConnectorOption(
         "follow_columns", .boolean, "For sinks: whether their tables get the columns that their inputs gain or widen.",
         standard: "true")
@@ -100,7 +100,8 @@ extension SinkTable {
             + "first run ALTER TABLE \(session.name(of: table)) \(change)"
     }
 
-    /// Those that get no value by themselves. A trigger may fill any.
+    /// Returns the columns that an `INSERT` must fill, because they get no value by themselves. A table with a trigger
+    /// has none, since the trigger may fill any column.
     private func requiredColumns(_ session: any DatabaseSession) throws(ConnectorError) -> [String] {
         let schema: String = SQLSpelling.quoted(table.schema, by: "'")
         let name: String = SQLSpelling.quoted(table.name, by: "'")

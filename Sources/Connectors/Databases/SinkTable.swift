@@ -1,7 +1,8 @@
 internal import Actors
 internal import Dataflow
 
-/// The table that a sink writes to.
+/// Describes the database table that a ``DatabaseSink`` writes to: whether the table exists, how rows are spelled for
+/// it, and which values it may not hold exactly. The type also creates the table and the table of markers.
 struct SinkTable: Sendable {
     let sink: SinkDefinition
     let table: RemoteTable
@@ -13,7 +14,7 @@ struct SinkTable: Sendable {
     private(set) var format: SQLRowFormat
     /// The columns of the key in which the table may take different values for the same.
     private(set) var looseKey: [String] = []
-    /// Which values it may not hold exactly.
+    /// Warnings about values that the table may not hold exactly.
     private(set) var notes: [String] = []
 
     static let marksName: String = "_dataprism_sinks"
@@ -71,7 +72,7 @@ struct SinkTable: Sendable {
 
     var isComplete: Bool { exists && hasMarks }
 
-    /// Creates the tables that are not there.
+    /// Creates the sink's table and the table of markers, unless they exist.
     func create(_ session: any DatabaseSession) throws(ConnectorError) {
         if !hasMarks {
             try session.query(

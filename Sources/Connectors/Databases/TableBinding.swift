@@ -2,9 +2,13 @@ internal import Actors
 internal import Dataflow
 internal import Reading
 
-/// Which column of a database's table feeds which column of ours. It is stored with the positions.
+/// Maps the columns of a database's table to the columns of the source's table, which this file calls "our" columns.
+///
+/// Names are not enough for this, because columns in the database are renamed, dropped, replaced and given other types
+/// while the source runs. The binding therefore remembers the id of the database column that feeds each of our columns,
+/// and which columns have changed. It is stored with the source's positions.
 struct TableBinding: Sendable, Equatable, Codable {
-    /// As it was last described.
+    /// The database's table, as it was last described.
     private(set) var table: RemoteTable
     /// The id of the database's column, by the name that ours has in records. It is ``gone`` for one that was dropped.
     private var ids: [String: Int] = [:]
@@ -31,7 +35,7 @@ struct TableBinding: Sendable, Equatable, Codable {
 
     /// What a statement that the stream has reached does to columns. Names are in capitals.
     struct Alteration {
-        /// Former names by new ones.
+        /// The former name of each renamed column, by its new name.
         var renamed: [String: String] = [:]
         var dropped: Set<String> = []
     }
@@ -41,9 +45,9 @@ struct TableBinding: Sendable, Equatable, Codable {
         var isWhole: Bool = false
         /// Our columns that read another column than before, or whose values were converted.
         var altered: Set<String> = []
-        /// Those that had no values so far.
+        /// Our columns that had no values so far, and now get some.
         var fed: Set<String> = []
-        /// Whether the database has written its rows anew.
+        /// Whether the database has rewritten the table's rows.
         var isRewritten: Bool = false
         /// Whether rows may have come or changed, and not only gone.
         var mayHaveOtherRows: Bool = false
@@ -52,7 +56,7 @@ struct TableBinding: Sendable, Equatable, Codable {
     /// A column of ours, and where its values come from.
     struct Field: Sendable {
         let own: ColumnSchema
-        /// Its place in our table.
+        /// The column's index in our table.
         let place: Int
         let remote: RemoteColumn
         let isKey: Bool
@@ -83,7 +87,7 @@ struct TableBinding: Sendable, Equatable, Codable {
     /// Whether ``RowNumbers`` makes our key.
     func isNumbered(_ schema: TableSchema) -> Bool { schema.isNumbered && table[TableSchema.numberColumn] == nil }
 
-    /// Those that records have: without the frozen ones, and with the new ones.
+    /// Returns the fields that records contain. Frozen columns are left out, and new columns are included.
     func loggedFields(of schema: TableSchema) -> [Field] {
         fields(of: schema).filter { frozen?.contains($0.own.name) != true }
             + (newColumns?.fields(of: table, schema) ?? [])
@@ -357,7 +361,7 @@ struct TableBinding: Sendable, Equatable, Codable {
         return table.columns.filter { $0.isLogged && !taken.contains($0.id) }
     }
 
-    /// The columns of ours that get no values.
+    /// Returns the names of our columns that no database column feeds.
     func unfed(of schema: TableSchema) -> [String] {
         schema.received.columns.map(\.name).filter {
             ids[$0] ?? Self.gone == Self.gone && !(schema.isNumbered && $0 == TableSchema.numberColumn)

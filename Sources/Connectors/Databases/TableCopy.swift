@@ -3,7 +3,7 @@ internal import Dataflow
 internal import Log
 internal import Synchronization
 
-/// The chunks of one table that are being read, while the stream goes on.
+/// Copies the existing rows of one table in chunks, while the change stream goes on.
 ///
 /// A chunk is appended once the stream has passed its snapshot, together with the changes that the snapshot has not
 /// seen. So each row that is appended is the database's row at the stream's position. Snapshots are taken in the order
@@ -105,12 +105,12 @@ final class TableCopy {
         chunks.append(Chunk(progress: progress, task: task, link: link, lease: lease))
     }
 
-    /// A chunk that can be appended.
+    /// A chunk that is ready to be appended.
     struct Ready {
         let rows: Rows
-        /// The changes that they may lack.
+        /// The changes from the stream that the chunk's rows may lack.
         let changes: [RecordSet]
-        /// Its last key. nil for the last chunk.
+        /// The chunk's last key, or nil for the table's last chunk.
         let end: [String]?
         let link: DatabaseLink
     }
@@ -191,15 +191,15 @@ final class TableCopy {
     }
 
     struct Rows: Sendable {
-        /// Those of a part of the table, in their partitions.
+        /// The records of a chunk that is a part of the table, divided into their partitions.
         var batch: TaskBatch = TaskBatch()
         /// Those of a second copy, or of a table that is one chunk: in memory, and on disk.
         var records: RecordSet = RecordSet()
         var spooled: [PackedRecords] = []
-        /// Whether another node appends them instead.
+        /// Whether another node appends the records instead of this one.
         var isLent: Bool = false
         var count: Int = 0
-        /// The stream must reach it first.
+        /// The offset that the stream must reach before the rows are appended.
         var offset: UInt64 = 0
         var schemaMismatch: SchemaMismatch?
         /// See ``RefusedKeys/hashes``.

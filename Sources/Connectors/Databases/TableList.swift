@@ -2,7 +2,8 @@ internal import Actors
 internal import Dataflow
 internal import Reading
 
-/// Tells the driver through positions when a database has other tables, and which have had a source (``TableFamily``).
+/// Reports to the driver, through positions in the log, when the list of a database's tables changes, and which of the
+/// tables have had a source. See ``TableFamily``.
 struct TableList {
     private var stored: [String: [UInt8]]
     private var last: [UInt8]?

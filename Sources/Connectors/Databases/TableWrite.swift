@@ -1,7 +1,10 @@
 internal import Actors
 internal import Dataflow
 
-/// Writes rows of one batch to a sink's table, within a transaction.
+/// Writes rows of one batch to a sink's table, within a transaction that the caller has begun.
+///
+/// The initializer sorts the rows into removed and added rows. ``run()`` then sends the statements, the deletions
+/// first.
 struct TableWrite {
     private let target: SinkTable
     private let session: any DatabaseSession
@@ -21,7 +24,7 @@ struct TableWrite {
     private static let bulkRowsMin: Int = 1000
 
     var removedCount: Int { removed.count }
-    /// With the rows that replace others.
+    /// The number of added rows, including the rows that replace others.
     var addedCount: Int { added.count }
 
     init(_ rows: SinkRows, in range: Range<Int>?, to target: SinkTable, _ session: any DatabaseSession) {
@@ -180,7 +183,7 @@ struct TableWrite {
 
     private func string(_ range: Range<Int>) -> String { String(decoding: text[range], as: UTF8.self) }
 
-    /// A condition for all these rows.
+    /// Returns an SQL condition that matches all these rows.
     private func condition(_ rows: ArraySlice<Row>) -> String {
         var condition: [UInt8] = []
         for row in rows {
@@ -190,7 +193,7 @@ struct TableWrite {
         return String(decoding: condition, as: UTF8.self)
     }
 
-    /// As many as one condition should have.
+    /// Divides the rows into groups that are small enough for one condition each.
     private func groups(_ rows: [Row]) -> [ArraySlice<Row>] {
         var (groups, start, bytes): ([ArraySlice<Row>], Int, Int) = ([], 0, 0)
         for (index, row) in rows.enumerated() {

@@ -1,6 +1,7 @@
 internal import Dataflow
 
-/// Reads a message of a server. Beyond the end it gives zeros and no bytes, and ``isBroken`` tells.
+/// Reads the fields of a message from a database server. A read beyond the message's end does not throw: it returns
+/// zero or no bytes, and the caller checks ``isBroken`` afterwards.
 struct WireCursor {
     private struct Truncated: CursorError {
         static func cut(wanted: Int, remaining: Int) -> Truncated { Truncated() }
@@ -58,7 +59,7 @@ struct WireCursor {
     @inline(__always)
     mutating func length(_ count: Int) -> Int { Int(truncatingIfNeeded: little(count)) }
 
-    /// MySQL's number of variable length.
+    /// Reads a length-encoded integer of MySQL's protocol.
     mutating func packed() -> Int {
         let first: UInt8 = byte()
         return first < 251 ? Int(first) : Int(truncatingIfNeeded: little(first == 252 ? 2 : first == 253 ? 3 : 8))
@@ -66,7 +67,7 @@ struct WireCursor {
 
     mutating func text(_ count: Int) -> String { String(decoding: bytes(count), as: UTF8.self) }
 
-    /// A text that ends with a zero byte.
+    /// Reads a text that ends with a zero byte.
     mutating func text() -> String {
         defer { skip(1) }
         return text(cursor.rest.firstIndex(of: 0) ?? remaining)

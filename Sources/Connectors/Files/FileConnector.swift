@@ -2,7 +2,10 @@ internal import Actors
 internal import Dataflow
 internal import Reading
 
-/// Reads records from files on a node's machine, and writes changes to files.
+/// The connector for files on a node's machine. It declares and checks the options, and makes the sources and sinks.
+///
+/// A source copies the files' records into the log (``FileSource``), reads them in place (``FileTopic``), or follows
+/// files that are replaced as a whole (``DocumentSource``). A sink writes each batch to a file (``FileSink``).
 struct FileConnector: TopicOpener, FileGuard {
     let folders: FileFolders
     private let thread: FileThread

@@ -13,7 +13,7 @@ package struct FileContent {
     /// How many bytes of the file were read, as it is stored.
     package var position: Int64 { stream.taken }
 
-    /// Returns 0 at the end.
+    /// Reads the next bytes into `buffer`, and returns their number. Returns 0 at the end of the file.
     package func read(into buffer: UnsafeMutableRawBufferPointer) throws(ConnectorError) -> Int {
         let count: Int = try stream.read(into: buffer)
         guard count > 0 || stream.isWhole else {

@@ -5,7 +5,7 @@ internal import Glibc
 internal import Log
 internal import Reading
 
-/// A mark of what was read of a file. After a restart, it shows whether the file is still the same.
+/// A fingerprint of the part of a file that was read. After a restart, it shows whether the file is still the same.
 package struct FileFingerprint: Hashable, Sendable, Codable {
     /// Decompressed bytes up to the end of the last record.
     package var bytes: Int64 = 0
@@ -23,7 +23,7 @@ package struct FileFingerprint: Hashable, Sendable, Codable {
 
     /// How the hash goes on with each record. Both are stored formats.
     enum Hashing {
-        /// ``FileFingerprint/mix(_:)``.
+        /// The hash is computed with ``FileFingerprint/mix(_:)``.
         case folded
         /// The record's XXH3 is folded in, which is quicker.
         case xxh3
@@ -129,7 +129,7 @@ final class FileCursor {
     /// What the user should know if the file ends here.
     var noteOnLastRecord: String? { lastRecord.withUnsafeBytes { reader.note(onLast: $0) } }
 
-    /// That, and the findings of its layout.
+    /// The notes of the file's layout, followed by ``noteOnLastRecord``.
     var notes: [String] { (input.layout?.notes ?? []) + [noteOnLastRecord].compactMap(\.self) }
 
     var isSeekable: Bool { stream.isSeekable }

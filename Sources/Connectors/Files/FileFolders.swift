@@ -1,11 +1,12 @@
 package import Actors
 import Glibc
 
-/// The folders whose files sources may read. All such files are opened here.
+/// The folders whose files sources may read. Sources open all their files through this type, which refuses a file
+/// outside these folders, a file of the node itself, and the file of a secret.
 package struct FileFolders: Sendable, Equatable {
     /// The real paths without links, as the kernel gives them. nil allows all folders.
     private let folders: [String]?
-    /// What is refused within these folders. nil outside of a node.
+    /// The locations that are refused even within these folders. The value is nil outside of a node.
     package var own: ProtectedLocations?
     /// Whether the files of secrets may be opened.
     var opensSecrets: Bool = false
@@ -94,7 +95,7 @@ package struct FileFolders: Sendable, Equatable {
         }
     }
 
-    /// nil if every file may be used.
+    /// Returns a classifier for files, or nil if every file may be used.
     private func classifier() -> FileClassifier? {
         guard folders != nil || own != nil else { return nil }
         return FileClassifier(folders: folders, own: own?.paths, secrets: opensSecrets ? [] : own?.secretFiles ?? [])

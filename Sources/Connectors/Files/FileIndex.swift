@@ -21,7 +21,7 @@ final class FileIndex {
         var partition: Int
     }
 
-    /// How far the index has got.
+    /// How far the index has read the files.
     struct State {
         /// The marks of the records that were counted in each partition.
         var marks: [FileFingerprint] = []
@@ -45,7 +45,7 @@ final class FileIndex {
 
     /// How many bytes of one file the index reads at once. This takes a few milliseconds.
     private static let scanBytes = 32 << 20
-    /// How many bytes are between two marks.
+    /// The distance between two marks, in bytes.
     private static let markBytes: Int64 = 4 << 20
 
     init(_ opening: TopicOpening, of files: TableFiles) throws(ConnectorError) {

@@ -1,6 +1,6 @@
 internal import Foundation
 
-/// What the names of files and their folders tell.
+/// Derives facts about files from their names and the names of their folders.
 enum FileNames {
     static func name(_ path: String) -> Substring { path.split(separator: "/").last ?? "" }
 

@@ -8,7 +8,7 @@ package struct FileOptions: Hashable, Sendable {
     // The tables of a topic must agree on these, too.
     private var hasHeader: Bool
     private var isCSV: Bool
-    /// nil means the first reading rules.
+    /// The rules by which the files are read. nil stands for the first version of the rules.
     private var rules: ReadingRules?
     private var encoding: String?
 

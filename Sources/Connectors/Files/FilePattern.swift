@@ -1,6 +1,6 @@
 internal import Glibc
 
-/// Paths with `*` or `?`.
+/// Finds the files that match a path with the wildcards `*` or `?`.
 enum FilePattern {
     static func isWild(_ byte: UInt8) -> Bool { byte == UInt8(ascii: "*") || byte == UInt8(ascii: "?") }
 

@@ -16,10 +16,10 @@ struct FilePosition: Codable, Sendable, Equatable {
     var samples: RecordSamples?
     /// Of a followed file, hashes of records from all its parts. nil if they were not kept.
     var spread: SpreadSamples?
-    /// 0 if they were not kept.
+    /// The number of the file's device, or 0 if it was not stored.
     var device: UInt64 = 0
     var inode: UInt64 = 0
-    /// nil if it must still be found.
+    /// The file's layout, or nil if it has not been detected yet.
     var layout: InputLayout?
     /// Whether the text is no longer at its path. It is remembered, so that a copy of it is recognised.
     var isPast = false

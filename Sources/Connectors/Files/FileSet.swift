@@ -4,11 +4,11 @@ internal import Glibc
 package import Log
 internal import Reading
 
-/// The files of a connector. Each is read once, even if files grow, are renamed, are copied and truncated, or are
-/// compressed.
+/// Tracks the files that a source reads, so that each record is read once, even if files grow, are renamed, are copied
+/// and truncated, or are compressed.
 ///
-/// A file is known by its inode. If a new file begins with everything that was read of a missing one, it is a copy, and
-/// reading continues there. Use it from one thread.
+/// A file is identified by its inode. If a new file begins with everything that was read of a missing file, the new
+/// file is a copy, and reading continues there. Use a set from one thread only.
 package final class FileSet {
     private let files: TableFiles
     private let options: FileOptions
@@ -85,7 +85,7 @@ package final class FileSet {
         return try FilePosition.encode(positions, rules: files.schema.rules)
     }
 
-    /// The result of reading all files once.
+    /// The result of one pass over all files.
     package struct Step: Sendable {
         /// The records of each file, in order.
         package var records: [(partition: Int, records: RecordSet)] = []
@@ -93,7 +93,7 @@ package final class FileSet {
         package var position: [UInt8] = []
         /// Records that say which files have ended. They come after the others.
         package var marks: [(partition: Int, records: RecordSet)] = []
-        /// News for the user.
+        /// Messages for the user.
         package var notes: [String] = []
     }
 
@@ -418,7 +418,7 @@ package final class FileSet {
 
     // MARK: new files
 
-    /// A file that begins like a known text.
+    /// A new file that begins like a file that was read before, and so may be a copy of it.
     private struct SuspectedCopy {
         let file: FoundFile
         let first: UInt64

@@ -2,7 +2,8 @@ internal import Actors
 internal import Dataflow
 internal import Log
 
-/// Appends the records of files to a stored topic, either once or also new data and new files (``FileSet``).
+/// Copies the records of files into a stored topic. The source reads the files once, or keeps following them for new
+/// data and new files. A ``FileSet`` tracks what has been read.
 struct FileSource: DividedSource {
     private let options: FileOptions
     private let files: TableFiles
@@ -61,7 +62,7 @@ struct FileSource: DividedSource {
             parts[index].bytes += records.bytes.count
         }
 
-        /// Leaves none.
+        /// Removes all records and returns them.
         mutating func take() -> [(partition: Int, records: RecordSet)] {
             defer { self = Batches() }
             return parts.map { ($0.partition, RecordSet(joining: $0.sets)) }

@@ -30,7 +30,7 @@ final class FileStream {
     private var headRest: [UInt8] = []
     private var tail: [UInt8] = []
     private let isWatched: Bool
-    /// It is made at the first read.
+    /// The unpacker for a packed format. It is created at the first read.
     private(set) var unpacker: (any Unpacker)?
     private var lastLook: (size: Int64, seconds: Int, nanoseconds: Int)?
     private var input: [UInt8] = []
@@ -66,7 +66,7 @@ final class FileStream {
 
     deinit { close(descriptor) }
 
-    /// Whether no folder has the file any more.
+    /// Whether the file has been deleted while it is open.
     var isDeleted: Bool {
         var status: stat = stat()
         return fstat(descriptor, &status) == 0 && status.st_nlink == 0

@@ -55,9 +55,10 @@ private actor FileWatcher: TopicWatcher {
     /// The text of each file's layout, with a blank before it. Empty without layouts.
     private var layoutTexts: [String] = []
     private var notes: [String] = []
-    /// What must be found again before anything counts. nil once that was done.
+    /// The fingerprints that the files must match before any record is counted. The value is nil once they have
+    /// matched.
     private var expected: [FileFingerprint]?
-    /// What the next memo says. nil if the last one has said it.
+    /// The fingerprints for the next memo, or nil if the last memo already has them.
     private var unrecorded: [FileFingerprint]?
     private var marks: [FileFingerprint] = []
     /// A note that names a file which matches a followed pattern and is no partition, and when that was looked for.

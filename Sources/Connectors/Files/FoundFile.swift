@@ -14,7 +14,7 @@ struct FoundFile: Equatable {
     let time: Int
     let isRegular: Bool
 
-    /// nil if nothing is there.
+    /// Returns nil if there is no file at `path`.
     init?(_ path: String) {
         var status: stat = stat()
         guard stat(path, &status) == 0 else { return nil }

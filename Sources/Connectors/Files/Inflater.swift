@@ -37,7 +37,7 @@ package enum BodyEncoding: String, CaseIterable, Sendable {
         }
     }
 
-    /// nil if the bytes are not compressed.
+    /// Detects the compression from the first bytes. Returns nil if the bytes are not compressed.
     package init?(firstBytesOf bytes: [UInt8]) {
         // Most bodies are JSON.
         guard bytes.first != UInt8(ascii: "{"),

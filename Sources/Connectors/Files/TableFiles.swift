@@ -32,7 +32,7 @@ package struct TableFiles: Sendable {
         return stream.unpacker?.columns.filter { $0.name != TombstoneMarker.name }
     }
 
-    /// Reads a whole file once.
+    /// Returns a cursor that reads the whole file once.
     func cursor(_ path: String) throws(ConnectorError) -> FileCursor {
         let layout: InputLayout = try layout(of: path, isFollowed: false) ?? format.assumedLayout(for: schema)
         return try FileCursor(path: path, of: self, layout, isFollowed: false, hashing: nil)

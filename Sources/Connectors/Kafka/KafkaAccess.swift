@@ -3,10 +3,11 @@ internal import Actors
 internal import Dataflow
 internal import Log
 
-/// The settings for a Kafka cluster that statements may contain.
+/// The settings for connecting to a Kafka cluster, taken from a connector's options. The type declares the settings
+/// that statements may contain, and ``settings()`` turns them into a client's settings.
 struct KafkaAccess: Sendable {
     private let brokers: String
-    /// By option name.
+    /// The values of the settings, by option name.
     private let properties: [String: String]
     private let outbound: OutboundAccess
     /// The topic that it is for. nil for a connection alone.
@@ -57,7 +58,7 @@ struct KafkaAccess: Sendable {
         ConnectorOption("client_rack", .text, "Where this client is, so that it reads from brokers nearby.").inPlace,
     ]
 
-    /// Properties only for writing.
+    /// The options that apply only to writing.
     static let writing: [ConnectorOption] = [
         ConnectorOption(
             "compression_type", .oneOf(["none", "gzip", "snappy", "lz4", "zstd"]), "How records are compressed.",
@@ -101,7 +102,7 @@ struct KafkaAccess: Sendable {
             option: name)
     }
 
-    /// With the secrets as they are now.
+    /// Returns the client's settings. Each call reads the secrets again.
     func settings() async throws(LogError) -> KafkaSettings {
         try await checkBrokers()
         var values: [String: String] = [:]

@@ -3,7 +3,10 @@ internal import Dataflow
 internal import Log
 internal import Reading
 
-/// Copies records from a Kafka topic or reads them in place, and writes changes to one.
+/// The connector for Kafka topics. It declares and checks the options, and makes the sources and sinks.
+///
+/// A source either copies a topic's records into the log (``KafkaSource``), or reads them in place (``KafkaTopic``). A
+/// sink writes changes to a topic (``KafkaSink``).
 struct KafkaConnector: ConnectorKind {
     let outbound: OutboundAccess
 
@@ -127,7 +130,7 @@ struct KafkaConnector: ConnectorKind {
 }
 
 extension ConnectorError {
-    /// What Kafka said. It may be better later, but for records that are gone.
+    /// Wraps an error of the Kafka client. A later try may succeed, unless the error says that records are gone.
     init(kafka error: LogError) {
         self.init(
             error.message.hasPrefix("Kafka: ") ? error.message : "Kafka: " + error.message,

@@ -3,10 +3,11 @@ internal import Dataflow
 internal import Log
 internal import Reading
 
-/// Makes the records of a topic's copy. ``KafkaMessages`` converts each record, and this adds what takes a look at the whole topic.
+/// Converts Kafka records to log records for a source that copies a topic. ``KafkaMessages`` converts each single
+/// record, and this type adds the steps that depend on the topic as a whole.
 ///
-/// It decides the format of the keys at the first key, if the definition has none. And it puts a tombstone before each
-/// record that a table with a primary key will refuse.
+/// If the source's definition has no key format, the converter chooses the format at the first key. It also puts a
+/// tombstone before each record that a table with a primary key will refuse.
 final class KafkaConverter {
     private var table: TableSchema
     private let format: any RecordFormat

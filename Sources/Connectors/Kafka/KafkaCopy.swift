@@ -3,7 +3,8 @@ internal import Dataflow
 internal import Log
 internal import Reading
 
-/// One try of one task of a ``KafkaSource``.
+/// Copies records from the Kafka partitions of one task of a ``KafkaSource`` into the log. An instance lasts for one
+/// attempt of the task. After a failure, a new instance continues from the ``KafkaPosition`` in the log.
 final class KafkaCopy {
     private typealias Batch = (partition: Int, records: RecordSet)
 
@@ -18,7 +19,7 @@ final class KafkaCopy {
     private var firstEnds: [Int64] = []
     /// The partitions whose last read has left records.
     private var filled: Set<Int> = []
-    /// nil for a table without a key.
+    /// Merges the partitions into one order. It is nil for a table without a primary key.
     private var merge: KafkaMerge?
     private var tombstones: KafkaTombstones?
     private var marks: OriginMarkers
@@ -154,7 +155,7 @@ final class KafkaCopy {
 
     // MARK: Records
 
-    /// In a steady stream, each request of a producer would cause a fetch.
+    /// Slows down fetching while the stream is steady. Otherwise each request of a producer would cause a fetch.
     private func paceFetches(isSteady: Bool) {
         let wait: Duration = min(writer.pace.batchInterval / 4, KafkaConsumer.idleWait)
         let gathers: Bool = isSteady && wait >= .milliseconds(5)
@@ -167,7 +168,7 @@ final class KafkaCopy {
     /// A partition is read on before all of its records are merged, so that a few records with a wrong time cannot hold it up.
     private func hasRoom(in partition: Int) -> Bool { merge?.waitingBytes(in: partition) ?? 0 < share / 2 }
 
-    /// What has come, without waiting.
+    /// Returns the records that have arrived, without waiting for more.
     private func read() async throws(ConnectorError) -> [Batch] {
         // By their partitions in Kafka.
         var events: [Batch] = []

@@ -5,7 +5,7 @@ internal import Reading
 
 /// Makes the partition, the time and the headers of a sink's records.
 struct KafkaEnvelopes {
-    /// Empty if the producer's defaults will do.
+    /// The envelope of each record. The list is empty if the producer's defaults are enough.
     private(set) var all: [KafkaEnvelope] = []
     private let time: Int?
     private let headers: Int?

@@ -25,7 +25,7 @@ final class KafkaGroup: Sendable {
         topic = table.kafkaTopic
     }
 
-    /// Why the last report has failed.
+    /// The reason why the last report failed, or nil if it succeeded.
     var problem: String? { state.withLock { $0.problem } }
 
     func report(_ offsets: [Int: Int64], _ metadataClient: KafkaConsumer) {

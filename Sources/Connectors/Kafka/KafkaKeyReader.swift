@@ -12,7 +12,7 @@ internal import Reading
 /// before that, can lack a format that it needs. Its replays must give the same rows, so there each key's first bytes tell.
 struct KafkaKeyReader {
     private let format: KeyFormat?
-    /// The column of a key with one value.
+    /// The column that gets the key, if the key is a single value.
     private let column: ColumnSchema?
     /// Whether a key with one value stays a text, as `key_column` and CSV need it.
     private let staysText: Bool

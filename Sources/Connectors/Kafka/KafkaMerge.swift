@@ -11,20 +11,20 @@ struct KafkaMerge {
     /// The records of a partition that were read, and not taken yet.
     private struct Queue {
         var batch = KafkaRecords()
-        /// For each record, the time by which it is merged. These never go back.
+        /// For each record, the time by which it is merged. These times never decrease.
         var mergeTimes: [Int64] = []
         var next: Int = 0
         var nextByte: Int = 0
     }
 
-    /// Where a record comes from, and its own time.
+    /// A record's partition and its original timestamp.
     private typealias Stamp = (partition: Int, time: Int64)
 
     private let placement: KeyPlacement
     private let partitionCount: Int
     /// False for a table with `newest_by`, which chooses among a key's rows by itself.
     private let dropsOlderRecords: Bool
-    /// By partition.
+    /// The records that wait to be merged, with one queue for each partition.
     private var queues: [Queue] = []
     /// By the hash of a key, its last record in the present backlog. When `recent` is full, it replaces `earlier`.
     private var recent: [UInt64: Stamp] = [:]
@@ -45,7 +45,7 @@ struct KafkaMerge {
         partition < queues.count ? queues[partition].batch.offsets.dropFirst(queues[partition].next).first : nil
     }
 
-    /// How many bytes of a partition wait.
+    /// Returns how many bytes of a partition's records wait to be merged.
     func waitingBytes(in partition: Int) -> Int {
         partition < queues.count ? queues[partition].batch.records.bytes.count - queues[partition].nextByte : 0
     }

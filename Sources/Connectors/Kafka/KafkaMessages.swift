@@ -3,7 +3,7 @@ package import Dataflow
 package import Log
 package import Reading
 
-/// What Kafka stores with a record's value. An option names the column for it.
+/// The parts that Kafka stores beside a record's value. For each part, an option names the column that gets it.
 enum KafkaPart: String, CaseIterable {
     case key, headers, partition, offset, time
 
@@ -20,7 +20,7 @@ enum KafkaPart: String, CaseIterable {
         }
     }
 
-    /// Its column must be there, and of one of these types.
+    /// Checks that the column which the option names exists and has one of `types`.
     func check(_ options: [String: String], _ columns: [ColumnSchema], types: [DataType]?) throws(OptionProblem) {
         guard let given: String = options[name] else { return }
         guard let column = columns.first(where: { $0.name == given }) else {
@@ -44,8 +44,8 @@ enum KafkaPart: String, CaseIterable {
     }
 }
 
-/// Makes the log's records of those of a Kafka topic. The table's format reads the values, and the other parts become
-/// columns. One task at a time uses it.
+/// Converts the records of a Kafka topic to log records. The table's format reads the values, and the other parts
+/// (``KafkaPart``) become columns. Only one task at a time may use an instance.
 package final class KafkaMessages {
     private let reader: any RecordReader
     private let input: FormatInput

@@ -1,7 +1,8 @@
 internal import Actors
 package import Log
 
-/// What a sink needs of a Kafka cluster: a topic for its rows, and one for marks that are committed with them.
+/// The operations that a ``KafkaSink`` needs from a Kafka cluster. The sink writes to a topic for its rows, and to a
+/// topic for marks, which record its progress and are committed together with the rows.
 package protocol KafkaOutput: Sendable {
     /// Fails if there is no topic to write to. The topic of marks is made if it is missing.
     func open(hasMarks: Bool) async throws(LogError)
@@ -18,7 +19,7 @@ package protocol KafkaOutput: Sendable {
     /// Ends the transactions of a producer: what it has not committed by now it never will.
     func end(_ id: String) async throws(LogError)
 
-    /// Where the next mark will lie, or below.
+    /// Returns the offset at which the next mark will be written, or a lower offset.
     func marksEnd() async throws(LogError) -> Int64
 
     /// The value of the newest committed mark with a key between two offsets. nil if there is none, and empty if it was deleted.
@@ -40,7 +41,7 @@ extension KafkaOutput {
     package func isCompacted() -> Bool? { nil }
 }
 
-/// A topic of a Kafka cluster.
+/// The ``KafkaOutput`` that writes to a real Kafka cluster.
 actor KafkaTopicOutput: KafkaOutput {
     private let access: KafkaAccess
     private let topic: String
@@ -128,7 +129,7 @@ actor KafkaTopicOutput: KafkaOutput {
         }
     }
 
-    /// Closes the consumer when the body has ended.
+    /// Runs `body` with a consumer, and closes the consumer afterwards.
     private func using<Value: Sendable>(
         _ consumer: KafkaConsumer, _ body: (KafkaConsumer) async throws(LogError) -> Value
     ) async throws(LogError) -> Value {

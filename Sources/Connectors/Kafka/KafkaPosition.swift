@@ -1,11 +1,12 @@
 package import Actors
 package import Log
 
-/// How far a topic is read, and by what to know that it is still the same topic.
+/// The position of a Kafka source: how far each partition has been read, and the facts that show after a restart
+/// whether the topic is still the same topic.
 package struct KafkaPosition: Equatable, Sendable {
     /// The topic's id. nil if it is not known.
     package var id: String?
-    /// By partition.
+    /// The read position of each partition.
     package var places: [KafkaReadPosition]
     /// For a compacted topic: when it was last read to its end, in microseconds since 1970.
     var caughtUp: Int64?
@@ -14,7 +15,7 @@ package struct KafkaPosition: Equatable, Sendable {
 
     package init(id: String? = nil, places: [KafkaReadPosition]) { (self.id, self.places) = (id, places) }
 
-    /// `1` and the next offsets, separated by spaces.
+    /// The stored form: `1`, and then the next offset of each partition, separated by spaces.
     package var bytes: [UInt8] { Array(("1 " + places.map { "\($0.next)" }.joined(separator: " ")).utf8) }
 
     /// The id and each sentinel, separated by spaces. `-` stands for none. `=` and ``keyFormat`` may follow,

@@ -7,7 +7,7 @@ internal import Synchronization
 /// Reads a virtual Kafka topic for the workers of a node.
 final class KafkaReader: TopicReader {
     private let topic: KafkaTopic
-    /// nil before the first read.
+    /// The connection to the brokers, which is nil before the first read.
     private let connection = Mutex<KafkaTopicReader?>(nil)
     /// The converters that no read uses at the moment. They keep the schemas that they have fetched and compiled.
     private let idle = Mutex<[IdleMessages]>([])

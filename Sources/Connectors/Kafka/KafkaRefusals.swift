@@ -20,7 +20,7 @@ final class KafkaRefusals {
     private let decoder: SourceDecoder
     private let placement: KeyPlacement
 
-    /// nil for a table without a primary key.
+    /// Returns nil for a table without a primary key.
     init?(_ table: TableSchema) {
         guard !table.primaryKey.isEmpty else { return nil }
         self.table = table

@@ -5,24 +5,26 @@ package import Reading
 
 /// Appends each batch of a sink to a Kafka topic, exactly once or at least once.
 ///
-/// Exactly once: a transaction has rows and the mark that says how much of their batch has arrived. The log knows which producer writes a batch
-/// before that producer writes any of it, and each failure costs the producer its life. So one producer at most can still commit something
-/// when the sink is opened. Its transactions are ended, the marks are read to their end, and what is missing goes out.
+/// For exactly-once delivery, each Kafka transaction contains rows and a mark (``KafkaSinkMarker``) that says how much
+/// of their batch has arrived. The log records which producer writes a batch before that producer writes any of it, and
+/// a producer is never used again after a failure. So when the sink is opened, at most one producer can still commit
+/// something. The sink ends that producer's transactions, reads the marks to their end, and sends the rows that are
+/// missing.
 package actor KafkaSink: SinkTarget {
     private let sink: SinkDefinition
     private let format: any RecordFormat
     private let output: any KafkaOutput
     private let isExact: Bool
-    /// Of the producer that appends; nil until one has begun.
+    /// The name of the producer that appends, or nil until a producer has begun.
     private var producer: String?
     /// Whether the last producer may have marks. One of an earlier process may.
     private var hasMarks = true
-    /// Earlier producers whose marks are still there.
+    /// The names of earlier producers whose marks are still in the topic.
     private var former: [String] = []
-    /// Where the next mark will lie at the earliest.
+    /// The lowest offset at which the next mark can be written.
     private var marksEnd: Int64 = 0
     private var progress = Progress(epoch: .min, slices: 0, arrived: 0)
-    /// Of the batch that `progress` is of.
+    /// The cached text of the batch that `progress` describes.
     private var kept: CachedText?
     /// Whether a row that can change has become a record without a key.
     private var hadNullKey: Bool = false
@@ -30,10 +32,10 @@ package actor KafkaSink: SinkTarget {
     /// How much of the batch that ends with an epoch has arrived.
     private struct Progress {
         var epoch: Epoch
-        /// Into how many its rows are cut.
+        /// The number of slices into which the batch's rows are cut.
         var slices: Int
         var arrived: Int
-        /// Of the slice after those.
+        /// How many rows of the first incomplete slice have arrived.
         var rows: Int = 0
 
         /// All before a batch's part has arrived, or shall never.
@@ -218,15 +220,16 @@ package actor KafkaSink: SinkTarget {
     }
 }
 
-/// What the log keeps of a batch on its way to Kafka: who writes it, and what had arrived before.
+/// The note that the log stores for a batch on its way to Kafka: which producer writes the batch, and how much of the
+/// batch had arrived before that producer began.
 package struct KafkaSinkNote: Equatable {
-    /// No two producers have the same name.
+    /// The producer's name. No two producers have the same name.
     package var producer: String
-    /// Its marks of the batch lie from this offset on.
+    /// The offset from which the producer's marks for this batch are found.
     package var marksFrom: Int64
     package var slices: Int
     package var arrived: Int
-    /// Of the slice after those. Not 0 only after a refusal.
+    /// How many rows of the first incomplete slice had arrived. The number is 0 unless a row was refused.
     package var rows: Int
 
     package var text: String { "\(producer),\(marksFrom),\(slices),\(arrived)" + (rows > 0 ? ",\(rows)" : "") }
@@ -237,7 +240,7 @@ package struct KafkaSinkNote: Equatable {
         )
     }
 
-    /// nil for a text that is none.
+    /// Parses a note. Returns nil if the text is not a note.
     package init?(_ text: String) {
         let fields = text.split(separator: ",")
         guard (4...5).contains(fields.count), let marksFrom = Int64(fields[1]), let slices = Int(fields[2]),
@@ -248,8 +251,8 @@ package struct KafkaSinkNote: Equatable {
     }
 }
 
-/// What a transaction says in the topic of marks: of the batch that ends with an epoch, so many slices have arrived, and
-/// so many rows of the next.
+/// The record that a transaction writes to the topic of marks. It identifies a batch by its last epoch, and says how
+/// many slices of the batch have arrived, and how many rows of the next slice.
 package struct KafkaSinkMarker: Equatable {
     package var epoch: Epoch
     package var arrived: Int
@@ -261,7 +264,7 @@ package struct KafkaSinkMarker: Equatable {
         (self.epoch, self.arrived, self.rows) = (epoch, arrived, rows)
     }
 
-    /// nil for bytes that are none.
+    /// Parses a mark. Returns nil if the bytes are not a mark.
     package init?(_ bytes: [UInt8]) {
         let fields = String(decoding: bytes, as: UTF8.self).split(separator: " ")
         guard (2...3).contains(fields.count), let epoch = Int64(fields[0]), let arrived = Int(fields[1]),

@@ -19,7 +19,7 @@ struct KafkaSource: DividedSource {
         access = try KafkaAccess(options, outbound, of: schema)
     }
 
-    /// Each partition is where its own task has it.
+    /// Combines the positions of all tasks. Each partition gets its position from the task that reads the partition.
     func joined(_ positions: [WholePosition?], partitionCount: Int) throws(ConnectorError) -> WholePosition {
         let all: [KafkaPosition] = try positions.map { position throws(ConnectorError) in
             try KafkaPosition(position?.bytes, identity: position?.identity)

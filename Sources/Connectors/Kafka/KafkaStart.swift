@@ -1,11 +1,11 @@
 internal import Dataflow
 internal import Log
 
-/// The option `start` of a source.
+/// The offsets at which a source begins to read its topic, as the option `start` gives them.
 enum KafkaStart {
     case position(KafkaConsumer.Position)
     case group(String)
-    /// By partition.
+    /// Explicit offsets, by partition.
     case offsets([Int: Int64])
 
     init?(_ text: String) {

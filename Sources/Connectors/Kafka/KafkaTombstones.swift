@@ -2,9 +2,10 @@ internal import Actors
 internal import Dataflow
 internal import Log
 
-/// A compacted topic keeps its deletions only for a time. This tells when a source was behind for longer.
+/// Detects that a source may have missed deletions. A compacted topic keeps its tombstones only for a limited time, so
+/// a source that was behind for longer may never see some of them.
 struct KafkaTombstones {
-    /// In microseconds.
+    /// How long the topic keeps tombstones, in microseconds.
     private let lifetime: Int64
     /// Whether the table goes on although deletions may be missing.
     private let continues: Bool

@@ -3,11 +3,12 @@ internal import Dataflow
 internal import Log
 internal import Reading
 
-/// A virtual topic in Kafka: it is read in place, and again for each replay.
+/// A Kafka topic that is read in place (`storage = 'virtual'`). Its records are not copied into the log, so each replay
+/// reads them from Kafka again.
 ///
-/// An epoch's record fixes how far the epoch reads. Snapshots cover what the brokers delete.
+/// The record of an epoch fixes how far that epoch reads. Snapshots cover the records that the brokers delete.
 struct KafkaTopic: ExpiringTopic {
-    /// With the columns and options that all tables of the topic share.
+    /// A schema with the columns and options that all tables of the topic share.
     let table: TableSchema
 
     let starts: [Int64]
@@ -49,7 +50,8 @@ struct KafkaTopic: ExpiringTopic {
     func reader(name: String) -> any TopicReader { KafkaReader(self) }
 }
 
-/// Asks a Kafka cluster how many records a topic has: again and again while they come, and else when the next one arrives.
+/// Watches how many records a Kafka topic has. The watcher asks the brokers repeatedly while records keep coming, and
+/// otherwise waits for the next record.
 private actor KafkaWatcher: TopicWatcher {
     private let ends: KafkaTopicEnds
     private var last: TopicPoll
@@ -134,7 +136,7 @@ private actor KafkaWatcher: TopicWatcher {
 
     func close() { isClosed = true }
 
-    /// Returns false if the task is cancelled.
+    /// Sleeps for `duration`. Returns false if the task is cancelled.
     private func pause(_ duration: Duration) async -> Bool {
         do {
             try await Task.sleep(for: duration)

@@ -33,7 +33,7 @@ package actor KafkaTopicEnds {
         position = KafkaPosition(places: source.starts.map { KafkaReadPosition(next: $0) })
     }
 
-    /// What the log shall keep to know the topic again. nil for nothing new.
+    /// Returns the bytes that the log should store to recognise the topic later, or nil if there is nothing new.
     func memo() -> [UInt8]? {
         guard position.identity != lastMemo, isCompared else { return nil }
         lastMemo = position.identity
@@ -212,7 +212,7 @@ package actor KafkaTopicEnds {
 
     private var missing: LogError { LogError(.topicUnknown, "there is no topic \"\(topic)\"") }
 
-    /// After an error, the next call connects anew.
+    /// Runs a request to the brokers. After an error, the next call connects again.
     private func asking<Value: Sendable>(
         _ body: (KafkaConsumer) async throws(LogError) -> Value
     ) async throws(ConnectorError) -> Value {

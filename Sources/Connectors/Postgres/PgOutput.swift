@@ -2,20 +2,21 @@ internal import Actors
 internal import Dataflow
 internal import Glibc
 
-/// Reads the messages of PostgreSQL's plug-in `pgoutput`, version 1.
+/// Decodes the messages of PostgreSQL's logical replication plug-in `pgoutput`, version 1, and adds their rows to the
+/// captured tables. A ``PostgresStream`` receives the messages and passes them on in order.
 final class PgOutput {
-    /// The server counts from 2000.
+    /// The start of the year 2000, from which the server counts time, in microseconds since 1970.
     static let epoch: Int64 = 946_684_800_000_000
 
     private let session: PostgresSession
     private(set) var isInTransaction: Bool = false
-    /// Of the last transaction: when and where it was committed, and its id.
+    /// The commit time of the last transaction. The next properties have its commit offset and its id.
     private(set) var time: Int64 = 0
     private var offset: UInt64 = 0
     private(set) var id: UInt32 = 0
-    /// Whether it may also have changed the catalogue.
+    /// Whether the last transaction may also have changed the catalogue.
     private(set) var mayAlter: Bool = false
-    /// Whether queries are known to see it.
+    /// Whether queries are known to see the last transaction.
     private var isVisible: Bool = false
     /// The names of the columns that the server sends, by table.
     private var relations: [UInt32: [String]] = [:]
@@ -26,7 +27,7 @@ final class PgOutput {
     private var described: UInt32 = 0
     /// The transactions that confirm a ``PartitionFacts/Claim`` when they come, because its partition was named.
     private var awaitedWriters: [(id: UInt32, partition: String, table: CapturedTable)] = []
-    /// nil if the server sends UTF-8.
+    /// The encoding of the server's texts, or nil if the server sends UTF-8.
     private var encoding: ServerEncoding?
     private var converters: (new: CellConverter, former: CellConverter)?
 
@@ -36,7 +37,7 @@ final class PgOutput {
 
     private struct Route {
         let table: CapturedTable
-        /// For each column that is sent, its field. −1 for none.
+        /// For each column that the server sends, the index of its field, or −1 if it has no field.
         let fields: [Int]
         let takesInsertsOnly: Bool
         /// The fields of columns that were added later, and their values in these rows.
@@ -45,7 +46,7 @@ final class PgOutput {
         var readableFrom: UInt64 = 0
     }
 
-    /// It stays where it is, so cells can point to it.
+    /// A text whose bytes never move in memory, so that cells can point to them.
     private final class StableText {
         let cell: RowEncoder.Cell
 
@@ -59,7 +60,7 @@ final class PgOutput {
 
     init(_ session: PostgresSession) { self.session = session }
 
-    /// Call it for each new session of the stream.
+    /// Prepares for a new session of the stream. Call it each time the stream connects.
     func begin(encoding: ServerEncoding?) {
         self.encoding = encoding
         converters = encoding.map { (CellConverter($0), CellConverter($0)) }
@@ -265,7 +266,7 @@ final class PgOutput {
         if kind == "I" { rows.add() } else { rows.addUpdate(hasFormer: hasFormer) }
     }
 
-    /// Returns whether a large value was left out.
+    /// Reads the values of one row. Returns whether the server has left out a large value.
     private static func readTuple(
         _ message: inout WireCursor, _ fields: [Int], into cells: UnsafeMutablePointer<RowEncoder.Cell>, count: Int
     ) -> Bool {

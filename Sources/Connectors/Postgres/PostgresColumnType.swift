@@ -20,7 +20,7 @@ struct PostgresColumnType {
     private let isArray: Bool
     /// The name in the catalogue, such as `varchar`.
     private let name: String
-    /// nil unless it is an enum.
+    /// The labels of an enum, or nil for any other type.
     private let labels: [String]?
     /// Whether the column's collation takes different texts for equal.
     private let isNondeterministic: Bool
@@ -35,7 +35,7 @@ struct PostgresColumnType {
         isNondeterministic = values[5] == "t"
     }
 
-    /// The type that holds its values here.
+    /// The type that holds the column's values in Dataprism.
     var type: DataType { isArray ? .array(of: scalar) : scalar }
 
     private var scalar: DataType {

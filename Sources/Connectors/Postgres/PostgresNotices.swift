@@ -17,7 +17,7 @@ extension PostgresSession {
             + "PostgreSQL also refuses to make a captured table unlogged"
     }
 
-    /// For a check of a connection, or of one of its sources.
+    /// Returns the notes for a check of a connection, or of one of its sources.
     func captureNotes(_ options: OptionValues, hasTable: Bool) throws(ConnectorError) -> [String] {
         var notes: [String] = hasTable ? [] : [Self.lostKeyNotice(nil)]
         if let size: String = options.text(SlotLimit.option.name), SlotLimit.bytes(options) != nil {

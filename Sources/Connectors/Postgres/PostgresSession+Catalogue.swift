@@ -2,7 +2,7 @@ internal import Actors
 internal import CPQ
 internal import Dataflow
 
-/// What the server's catalogue says. None of these queries waits for a table's lock.
+/// Queries of the server's catalogue. None of these queries waits for a table's lock.
 extension PostgresSession {
     /// An expression for the id of the table with this name. NULL if there is none.
     func id(ofTable name: String) -> String {

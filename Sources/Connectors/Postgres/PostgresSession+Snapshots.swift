@@ -1,6 +1,6 @@
 internal import Actors
 
-/// Which transactions the reads of a copy see.
+/// Finds out which transactions are visible to the reads of a copy.
 extension PostgresSession {
     /// How often a standby is asked for a snapshot without running transactions.
     private static let triesMax: Int = 200

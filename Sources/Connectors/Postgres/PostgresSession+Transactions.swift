@@ -1,6 +1,7 @@
 internal import Actors
 
-/// Every user may read `pg_locks`, where each transaction holds a lock on its own virtual id from its beginning.
+/// Lists the server's open transactions. Every user may read `pg_locks`, where each transaction holds a lock on its own
+/// virtual id from its beginning.
 extension PostgresSession {
     func whyTransactionsAreHidden(_ table: RemoteTable) throws(ConnectorError) -> String? {
         // The table itself, its partitions and children, and whatever a view reads.

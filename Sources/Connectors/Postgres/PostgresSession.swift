@@ -4,7 +4,8 @@ internal import CPQ
 internal import Dataflow
 internal import Glibc
 
-/// A connection through libpq. It never blocks in the library, so that it notices a cancellation.
+/// The ``DatabaseSession`` for PostgreSQL: a connection through libpq. The session never blocks inside the library, so
+/// that it notices when its task is cancelled.
 final class PostgresSession: DatabaseSession {
     static let product: (connector: String, name: String, port: Int) = ("postgres", "PostgreSQL", 5432)
     static let ownOptions: [ConnectorOption] = [

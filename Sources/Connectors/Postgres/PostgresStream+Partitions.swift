@@ -1,6 +1,7 @@
 internal import Actors
 
-/// Proves that partitions were empty when they came or went. The log has nothing of that, so all other cases need a copy.
+/// Proves that a partition was empty when it was attached or removed. The write-ahead log does not show the rows that
+/// come or go with a partition, so without this proof the table must be copied again.
 extension PostgresStream {
     /// What a partition's file shows.
     private struct Inspection {
@@ -101,7 +102,7 @@ extension PostgresStream {
         return isLater ? writer : nil
     }
 
-    /// nil if the server refuses the statement.
+    /// Runs a statement and returns its rows, or nil if the server refuses the statement.
     private func attempt(_ statement: String) throws(ConnectorError) -> [[String?]]? {
         do { return try session.query(statement) } catch {
             guard session.code != nil, error != .cancelled else { throw error }

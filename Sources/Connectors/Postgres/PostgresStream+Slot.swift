@@ -2,7 +2,7 @@ internal import Actors
 internal import CPQ
 internal import Dataflow
 
-/// The life of a stream's replication slot.
+/// Manages the stream's replication slot, from its creation to its removal.
 extension PostgresStream {
     /// A living reader confirms a new offset well within this time.
     private static let ownerTimeout: Duration = .seconds(3)
@@ -86,7 +86,7 @@ extension PostgresStream {
             "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name = '\(slot)'")
     }
 
-    /// It can be repeated.
+    /// Renames the slot. The call is safe to repeat after a failure.
     func rename(to name: String) async throws(ConnectorError) {
         try await release()
         try session.query(
@@ -137,7 +137,7 @@ extension PostgresStream {
         ).first.map { $0[0] == "t" }
     }
 
-    /// Nobody may be reading the slot.
+    /// Adjusts whether the slot is a failover slot. Call it only while no session reads the slot.
     func adjustFailover(through sender: PostgresSession) throws(ConnectorError) {
         guard let isWanted: Bool = try changeOfFailover() else { return }
         try sender.query("ALTER_REPLICATION_SLOT \(session.quoted(slot)) (FAILOVER \(isWanted))")
@@ -156,7 +156,7 @@ enum SlotLimit {
             + "their slot, and copy their tables again later. With `none`, they never do.", standard: "4GB"
     ).inPlace
 
-    /// nil if there is no limit.
+    /// Returns the limit in bytes, or nil if there is no limit.
     static func bytes(_ options: OptionValues) -> Int? { options.text(option.name).flatMap(ByteSize.bytes) }
 
     static func check(_ options: [String: String]) throws(OptionProblem) {

@@ -3,7 +3,8 @@ internal import CPQ
 internal import Dataflow
 internal import Log
 
-/// The changes of a replication slot, with the slot and the publications that belong to it.
+/// The ``ChangeStream`` for PostgreSQL. It reads the changes from a logical replication slot, and ``PgOutput`` decodes
+/// them. The stream also manages the slot and, unless the user has named a publication, the publications.
 final class PostgresStream: ChangeStream {
     let session: PostgresSession
     let slot: String
@@ -16,7 +17,7 @@ final class PostgresStream: ChangeStream {
     private(set) lazy var decoder = PgOutput(session)
     /// Whether the sender must be replaced, because the slot cannot be altered while it is read.
     private var needsNewSender: Bool = false
-    /// What the next read adds to the status.
+    /// A note that the next read adds to the source's status.
     var pendingNote: String?
     /// What the last look for lost keys, and the last look at the fingerprints, may not have seen.
     private var unseenByKeys = UnseenTransactions()

@@ -87,7 +87,7 @@ final class ServerEncoding: Sendable {
         }
     }
 
-    /// Returns where the next character begins.
+    /// Appends one character as UTF-8, and returns the index at which the next character begins.
     private func appendCharacter(
         of bytes: UnsafeBufferPointer<UInt8>, at start: Int, isKey: Bool, to text: inout [UInt8]
     ) -> Int {
@@ -140,7 +140,7 @@ final class CellConverter {
     private let encoding: ServerEncoding
     private var text: [UInt8] = []
     private var converted: [(field: Int, range: Range<Int>)] = []
-    /// Cells can point here, unlike into an array.
+    /// The converted texts. The memory is allocated by hand, because cells cannot safely point into an array.
     private var storage: UnsafeMutableBufferPointer<UInt8> = .allocate(capacity: 1024)
     /// The last row as the server has sent it.
     private(set) var original: [RowEncoder.Cell] = []

@@ -1,14 +1,16 @@
 internal import Actors
 internal import Dataflow
 
-/// Which slot belongs to a capture. A user's name may be that of another program's slot. So the log notes that the name
-/// was free before the slot is made, and no other slot is ever read or dropped.
+/// Records which replication slot belongs to a capture.
+///
+/// A slot name that the user chooses may be the name of another program's slot. So the log records that the name was
+/// free before the slot is created, and no other slot is ever read or dropped.
 struct SlotClaim {
-    /// This is a stored format.
+    /// The claim as the log stores it. This is a stored format.
     private struct Stored: Codable {
         var server: String
         var name: String
-        /// The slot that has yet to get that name.
+        /// The present name of a slot that is still to be renamed.
         var former: String?
     }
 
@@ -56,7 +58,7 @@ struct SlotClaim {
         try await finish(session, task)
     }
 
-    /// Ends a change of the name that has begun.
+    /// Completes a renaming of the slot that has begun.
     mutating func finish(_ session: any DatabaseSession, _ task: SourceTask) async throws(ConnectorError) {
         guard let former: String = stored.former.take(), let session = session as? PostgresSession else { return }
         try await PostgresStream(session, name: standard, slot: former, publication: nil).rename(to: stored.name)

@@ -1,7 +1,8 @@
-/// Finds out from a PostgreSQL stream whether the catalogue may have changed since the last look at it.
+/// Finds out from a PostgreSQL stream whether the catalogue may have changed since it was last checked.
 ///
-/// The stream tells no `ALTER`, and leaves out each transaction that has changed no published row. But such a transaction
-/// leaves a gap among the ids of the others, or moves the stream beyond the last commit that was told.
+/// The stream does not report `ALTER` statements, and leaves out each transaction that has changed no published row.
+/// But such a transaction leaves a gap among the ids of the other transactions, or moves the stream beyond the last
+/// commit that was reported.
 struct UnseenTransactions {
     typealias Instant = ContinuousClock.Instant
 
@@ -15,7 +16,7 @@ struct UnseenTransactions {
         fileprivate var running: Set<UInt32>
         fileprivate var next: UInt32
 
-        /// - Parameter row: it begins with ``values``.
+        /// Parses a result row that begins with the columns of ``values``.
         init?(_ row: [String]) {
             guard let snapshot = PostgresSnapshot(row[0]), let newer = UInt32(row[1]) else { return nil }
             next = snapshot.next &+ newer
@@ -102,7 +103,7 @@ struct PostgresSnapshot: Sendable {
     let oldest: UInt32
     /// No transaction from this one on had ended.
     let next: UInt32
-    /// Those in between that were running. A standby does not tell them.
+    /// The transactions between `oldest` and `next` that were running. A standby does not report them.
     let running: Set<UInt32>
 
     init?(_ text: String) {
