@@ -84,7 +84,9 @@ internal import Logging
         do throws(CoordinationError) {
             _ = try await decide(.crash(file.crash))
         } catch {
-            context.logger.warning("the fault does not count", metadata: ["reason": "\(error.message)"])
+            context.logger.warning(
+                "the crash of this node's last process was not recorded, so it does not count towards suspending a view",
+                metadata: ["reason": "\(error.message)"])
             // If the log has failed, the next process tries again.
             guard error.code == .conflict else { return }
         }
@@ -253,13 +255,13 @@ internal import Logging
         case .mark:
             throw CoordinationError(
                 .log,
-                "\(topic) begins with a folded state that this build cannot read: run the release that wrote it, or a later one"
+                "\(topic) begins with a compacted state that this build cannot read: run the release that wrote it, or a later one"
             )
         case .record, .extended, .chunk, .malformed: break
         }
         throw CoordinationError(
             .log,
-            "\(topic) begins at offset \(offset) without a folded state, so earlier decisions are lost"
+            "\(topic) begins at offset \(offset) without a compacted state, so earlier decisions are lost; restore a backup"
         )
     }
 

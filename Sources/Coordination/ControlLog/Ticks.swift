@@ -115,7 +115,7 @@ internal import Logging
         let isAhead = newest.isAhead && time == newest.appended
         if isAhead, !isCorrecting {
             context.logger.warning(
-                "the clock was ahead; now() stands still until this is corrected",
+                "the log has a time from a clock that was ahead; now() stands still until this is corrected",
                 metadata: ["seconds": "\((newest.appended - newest.reading) / 1_000_000)"])
         }
         isCorrecting = isAhead

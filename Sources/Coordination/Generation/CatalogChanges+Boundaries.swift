@@ -141,6 +141,6 @@ extension CatalogChanges {
     }
 
     private static var holdHasEnded: CoordinationError {
-        CoordinationError(.conflict, "the table has got more records since the change was checked")
+        CoordinationError(.conflict, "the table has received more records since the change was checked")
     }
 }

@@ -70,7 +70,8 @@ extension CatalogChanges {
         guard context.configuration.snapshots?.interval != nil else { return }
         do throws(CoordinationError) { _ = try await snapshots.make() } catch {
             context.logger.info(
-                "new versions begin with an older snapshot, or with the log", metadata: ["reason": "\(error.message)"])
+                "no new snapshot was made, so the new versions of views are built from an older snapshot, or from the log",
+                metadata: ["reason": "\(error.message)"])
         }
     }
 

@@ -331,7 +331,8 @@ internal import Log
         for deployment in deploy.operations.deployments {
             guard let schema: TableSchema = deployment.relation.schema else { continue }
             guard !schema.topic.hasPrefix(SystemTopic.prefix) else {
-                throw CoordinationError(.refused, "topic names that begin with \(SystemTopic.prefix) are reserved")
+                throw CoordinationError(
+                    .refused, "topic names that begin with \(SystemTopic.prefix) are reserved; choose another name")
             }
             if schema.retention != nil, context.configuration.snapshots == nil {
                 throw CoordinationError(
@@ -416,7 +417,7 @@ internal import Log
         guard now.begun.frontier.has(topic: name) || now.committed.frontier.has(topic: name) else { return }
         throw CoordinationError(
             .refused,
-            "topic \"\(name)\" was deleted after it was read, and epochs still cover its records; try again once its last table is gone, or choose another name with topic = '…'"
+            "topic \"\(name)\" was deleted after it was read, and the pipeline still refers to its old records; try again once its last table is gone, or choose another name with topic = '…'"
         )
     }
 

@@ -37,7 +37,7 @@ extension Generations {
         case .heldUp(let names, let pause):
             let time = pause == 0 ? "now" : "in \(pause / 1_000_000) s"
             context.logger.warning(
-                "views take too long over their new rows: \(time) they are built again beside the others, and show their last rows until then",
+                "views take too long to process their new rows. So that they do not delay other views, they are rebuilt in the background \(time), and show their last rows until they have caught up",
                 metadata: ["views": "\(control.state.catalog.names(of: names).joined(separator: ", "))"])
         case .unreported(let other): membership.feed(.unreported(other))
         case .end(let error):

@@ -39,7 +39,7 @@ extension Generations {
         await control.readUpdates()
         if let plan = plannedEnd(of: part) {
             context.logger.info(
-                "the workers begin anew", metadata: ["generation": "\(part.generation)", "reason": "\(plan)"])
+                "the workers restart", metadata: ["generation": "\(part.generation)", "reason": "\(plan)"])
             return plan
         }
         let lost = await lostNodes(of: part).joined(separator: ", ")

@@ -325,7 +325,7 @@ internal import Synchronization
             return .background
         }
         mayBeginAgain = true
-        return .broken(CoordinationError(.superseded, "no plug-in is lacking any more"))
+        return .broken(CoordinationError(.superseded, "the missing plug-ins are available now"))
     }
 
     private func untilOver(_ part: Part) async -> Outcome {
@@ -417,7 +417,9 @@ internal import Synchronization
         kept = await part.member.handover.map { PausedState(handover: $0, threads: part.member.pool.threads) }
         part.exchange?.close()
         for peer in part.exchange?.unreached.withLock({ $0 }) ?? [] { failedStreams.append((peer, context.now)) }
-        snapshots.end(CoordinationError(.superseded, "the nodes have changed: ask again"))
+        snapshots.end(
+            CoordinationError(
+                .superseded, "the cluster's nodes changed before the snapshot was complete; ask for it again"))
         served.retain(part)
     }
 

@@ -40,7 +40,7 @@ internal import Logging
     /// See ``NodeRuntime/dropTopics(_:ifExists:)``.
     func drop(_ wanted: [String]?, ifExists: Bool) async throws(CoordinationError) -> [String] {
         guard let log: any StoredLog = context.stored else {
-            throw CoordinationError(.refused, "this log keeps its topics")
+            throw CoordinationError(.refused, "this kind of log does not support deleting topics")
         }
         var notices: [String] = []
         var left: Set<String>?
@@ -153,7 +153,8 @@ internal import Logging
                 guard let group else { continue }
                 open.append(topic)
                 for name in group.members.map(\.schema.topic) where names.contains(name) {
-                    busy[name] = "its source has still to clean up on its server, and `dataprism status` says why"
+                    busy[name] =
+                        "its dropped source has not yet cleaned up on its server, and `dataprism status` says why"
                 }
             }
             let isInEffect: Bool =
@@ -161,7 +162,8 @@ internal import Logging
             if isInEffect && busy.isEmpty || .now >= end {
                 guard isInEffect else {
                     throw CoordinationError(
-                        .notReady, "dropped relations still run; try again when their change has taken effect")
+                        .notReady,
+                        "dropped tables or views are still running; try again when their change has taken effect")
                 }
                 // An unfinished erasure will overwrite records by their offsets, so its topics must stay.
                 for work in state.catalog.releases.erasures.compactMap(\.work) {

@@ -154,7 +154,7 @@ extension NodeRuntime {
         }
         guard let group: SourceGroup = sourceGroup(of: relation.id),
             var member: SourceGroup.Member = group.members.first(where: { $0.schema.topic == relation.schema?.topic })
-        else { throw ConnectorError("it has no other side") }
+        else { throw ConnectorError("it reads or writes no other system whose rows can be compared") }
         if let own: TableSchema = relation.schema, !connectors.copiesTables(own) {
             // Several tables may read one topic.
             member.schema = control.state.catalog.connected(own)

@@ -213,10 +213,11 @@ extension NodeRuntime {
             return read
         }
         if case .pinned(let pinned) = point, !pinned.allowsReplay {
-            throw CoordinationError(.superseded, "the shards no longer have epoch \(logPosition.epoch)")
+            throw CoordinationError(.superseded, "the rows of epoch \(logPosition.epoch) are no longer kept")
         }
         guard !hasDeadLetters else {
-            throw CoordinationError(.refused, "dead letters can only be read as they are now, or were just now")
+            throw CoordinationError(
+                .refused, "dead letters cannot be read as of an earlier time; query their current rows")
         }
         if !views.isEmpty {
             let result: ReplayWorkers = try await replay(Set(views), at: logPosition)
@@ -264,19 +265,24 @@ extension NodeRuntime {
             if logPosition.clock == nil, logPosition.frontier[SystemTopic.clock] > 0,
                 Lineage(of: relations, state).readsClock
             {
-                throw CoordinationError(.refused, "an earlier release has not recorded the time of epoch \(epoch)")
+                throw CoordinationError(
+                    .refused, "epoch \(epoch) was written by an earlier release, which did not record its time")
             }
             return (logPosition, time)
         case .past(.time(let time)):
             let ahead: Duration = .microseconds(time - WallClock.microseconds)
             guard ahead < Self.aheadLimit else {
-                throw CoordinationError(.conflict, "\(TextFormat.string(.timestamptz(time))) is still to come")
+                throw CoordinationError(
+                    .conflict, "\(TextFormat.string(.timestamptz(time))) is still to come; name a time in the past")
             }
             if ahead > .zero { await AsyncSignal().wait(atMost: ahead) }
             let logPosition: LogPosition = try await Timeline(context: context, state: state)
                 .logPosition(at: time, of: Lineage(of: relations, state))
             guard await served.gate.wait(for: logPosition.frontier, atMost: timeout) else {
-                throw CoordinationError(.timeout, "no committed epoch covered that time within \(timeout)")
+                throw CoordinationError(
+                    .timeout,
+                    "the views have not processed the records up to that time within \(timeout); try again, or name an earlier time"
+                )
             }
             return (logPosition, time)
         }
@@ -306,7 +312,7 @@ extension NodeRuntime {
             }
         }
         guard allowsReplay else {
-            throw CoordinationError(.superseded, "the shards no longer have epoch \(logPosition.epoch)")
+            throw CoordinationError(.superseded, "the rows of epoch \(logPosition.epoch) are no longer kept")
         }
         let result: ReplayWorkers = try await replay([view], at: logPosition)
         let tables: [TableSchema] = Lineage(of: [view], state).topics.flatMap(\.tables).map(\.schema)

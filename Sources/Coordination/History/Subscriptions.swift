@@ -51,7 +51,10 @@ internal import Synchronization
         try await served.awaitCommit(of: relations, atMost: timeout)
         guard await served.gate.wait(for: served.relevant(after), atMost: timeout) else {
             try served.check()
-            throw CoordinationError(.timeout, "no committed epoch covered the requested frontier within \(timeout)")
+            throw CoordinationError(
+                .timeout,
+                "the views have not processed the records up to the requested frontier within \(timeout); try again, or see what lags with `dataprism status`"
+            )
         }
         let serving: Serving = try serving()
         var all: [RelationID: ResumeTokens] = [:]
@@ -160,7 +163,9 @@ internal import Synchronization
     private func serving() throws(CoordinationError) -> Serving {
         try served.check()
         guard membership.holdsLease, let serving: Serving = served.serving else {
-            throw CoordinationError(.notReady, "this node has lost touch with the control log")
+            throw CoordinationError(
+                .notReady,
+                "this node has lost touch with the control log, so its rows may be out of date; try again in a moment")
         }
         return serving
     }

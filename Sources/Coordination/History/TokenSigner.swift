@@ -63,7 +63,9 @@ package struct TokenSigner: Sendable {
             _ = try await control.append(random, to: SystemTopic.tokenKey)
             key = try await firstRecord()
         }
-        guard let key else { throw CoordinationError(.notReady, "the key for tokens is not in the log yet; try again") }
+        guard let key else {
+            throw CoordinationError(.notReady, "the key that signs resume tokens is not in the log yet; try again")
+        }
         return TokenSigner(for: rights, key: key)
     }
 

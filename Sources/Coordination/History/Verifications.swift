@@ -88,7 +88,7 @@ extension NodeRuntime {
         if found.result != .unchecked || compared[id]?.result != .differs { compared[id] = found }
         guard found.result == .differs else { return }
         context.logger.error(
-            "a source or a sink differs from its other side; dataprism.verifications has the keys",
+            "a source or a sink has other rows than the system that it reads or writes; dataprism.verifications has the keys",
             metadata: ["name": "\(found.view)", "rows": "\(found.differingRows)"])
     }
 
@@ -153,7 +153,7 @@ extension NodeRuntime {
             found.result = .differs
             // A key may be personal, so the node's log does not get it.
             context.logger.error(
-                "a view has other rows than a replay; dataprism.verifications has the keys",
+                "a view's rows differ from those that a replay of its input computes; dataprism.verifications has the keys",
                 metadata: ["view": "\(found.view)", "rows": "\(found.differingRows)"])
         } else if found.result == .running {
             found.result = .equal

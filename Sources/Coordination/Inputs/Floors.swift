@@ -223,7 +223,8 @@ private struct QuietPartitions {
         } catch {
             // A missing marker only delays the watermark. Trouble with the log is reported elsewhere.
             context.logger.debug(
-                "a floor was not appended", metadata: ["topic": "\(topic.plan.name)", "error": "\(error)"])
+                "the watermark could not be advanced past idle senders or partitions",
+                metadata: ["topic": "\(topic.plan.name)", "error": "\(error)"])
             return false
         }
     }

@@ -153,7 +153,10 @@ package struct SourceRequest: Hashable, Sendable, Codable {
                 try await asked.target(of: goal).offsets
             }
             return frontier(at: target).map(SourceAnswer.frontier)
-                ?? .obstacle(SourceObstacle(.stopped, detail: "its topic has got more partitions: create it anew"))
+                ?? .obstacle(
+                    SourceObstacle(
+                        .stopped,
+                        detail: "its topic has more partitions than before: drop the source, and create it again"))
         } catch {
             return .obstacle(error)
         }

@@ -140,7 +140,8 @@ struct MergeSlice: MemberCommand {
         do throws(GraphError) {
             reports = try await member.pool.mergeSlice(partialBackfill, from: dataflow)
         } catch {
-            throw CoordinationError(.superseded, "a slice cannot be joined with the rest: \(error)")
+            throw CoordinationError(
+                .superseded, "the rows that were computed again cannot be merged with the view's other rows: \(error)")
         }
         if dataflow != .main { await CloseDataflow(dataflow: dataflow).perform(by: member) }
         return reports

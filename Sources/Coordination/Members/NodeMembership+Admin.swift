@@ -58,7 +58,9 @@ extension NodeMembership {
                 $0.isAdmitted && !$0.isDraining && $0.node != registration.node
             }
             guard !isDraining || !staying.isEmpty else {
-                throw CoordinationError(.refused, "\"\(name)\" is the last node that is not being drained")
+                throw CoordinationError(
+                    .refused,
+                    "\"\(name)\" is the last node that is not being drained; add a node or undrain another first")
             }
             return .drain(
                 ClusterRecord.Drain(
@@ -76,7 +78,8 @@ extension NodeMembership {
         case .rebalance: return .rebalance(ClusterRecord.Rebalance(author: author, reason: reason))
         case .moveLead(let name):
             guard try !registration(name).isDraining else {
-                throw CoordinationError(.refused, "\"\(name)\" is drained, so it cannot lead; undrain it first")
+                throw CoordinationError(
+                    .refused, "\"\(name)\" is drained, so it cannot become the coordinator; undrain it first")
             }
             return .moveLead(
                 ClusterRecord.MoveLead(to: try registration(name).node.incarnation, author: author, reason: reason))

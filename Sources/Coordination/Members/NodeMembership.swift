@@ -241,13 +241,14 @@ internal import Logging
             membershipState?.refusal = nil
             locate()
             noteLogFields()
-            context.logger.info("this node has joined", metadata: ["life": "\(node)"])
+            context.logger.info("this node has joined", metadata: ["who": "\(node)"])
             if WireVersions.isNext { enqueue(.hint("\(node) is of the next version")) }
         case .ended(let node):
             events.send(.ended)
             noteLogFields()
             context.logger.log(
-                level: leaveReason == nil ? .warning : .debug, "this life has ended", metadata: ["life": "\(node)"])
+                level: leaveReason == nil ? .warning : .debug, "this node is no longer a member of the cluster",
+                metadata: ["who": "\(node)"])
         case .adopted:
             noteLogFields()
             notePlugins()

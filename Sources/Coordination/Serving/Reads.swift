@@ -107,7 +107,10 @@ package struct ViewRead: Sendable {
         if needsClock { needed[SystemTopic.clock] = try await ticks.tick() }
         guard await served.gate.wait(for: needed, atMost: timeout) else {
             try served.check()
-            throw CoordinationError(.timeout, "no committed epoch covered the requested frontier within \(timeout)")
+            throw CoordinationError(
+                .timeout,
+                "the views have not processed the records up to the requested frontier within \(timeout); try again, or see what lags with `dataprism status`"
+            )
         }
         while true {
             guard let serving = served.serving, !served.isOutlived else { throw served.catchingUp }
@@ -179,7 +182,10 @@ package struct ViewRead: Sendable {
                 continue
             }
             guard membership.holdsLease, !served.isOutlived else {
-                throw CoordinationError(.notReady, "this node has lost touch with the control log")
+                throw CoordinationError(
+                    .notReady,
+                    "this node has lost touch with the control log, so its rows may be out of date; try again in a moment"
+                )
             }
             return ViewRead(
                 epoch: last.epoch, frontier: last.frontier, clock: last.clock, rows: rows, query: split?.rest,
@@ -259,7 +265,9 @@ package struct ViewRead: Sendable {
         // This must come after the rows are read. The epoch that this node considers the newest may be long out of
         // date.
         guard membership.holdsLease, !served.isOutlived else {
-            throw CoordinationError(.notReady, "this node has lost touch with the control log")
+            throw CoordinationError(
+                .notReady,
+                "this node has lost touch with the control log, so its rows may be out of date; try again in a moment")
         }
         return ViewRead(
             epoch: serving.epoch, frontier: serving.frontier, clock: serving.clock, rows: rows, query: split?.rest,

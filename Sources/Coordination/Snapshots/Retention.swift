@@ -177,7 +177,8 @@ internal import Logging
     func delay(of table: TableSchema, _ topic: ControlState.Topic, age: Int64) -> String? {
         guard let retention = table.retention, age > retention else { return nil }
         if topic.retention != state.retention(of: topic) {
-            return "the release that has shortened it can still be rolled back; FINISH RELEASE ends that"
+            return
+                "the release that has shortened the retention can still be rolled back; run FINISH RELEASE to make it final"
         }
         if let reason = obstacle(of: topic) { return reason }
         // Some delay is normal: each check makes one snapshot, until the oldest snapshot covers the records.

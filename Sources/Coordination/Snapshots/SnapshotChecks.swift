@@ -72,7 +72,8 @@ package struct SnapshotCheck: Sendable, Hashable, Codable {
             try await changes.ask(.replaceSnapshot)
         } catch {
             context.logger.warning(
-                "the next snapshot may add to a damaged one; verify it", metadata: ["error": "\(error.message)"])
+                "the next snapshot may be an increment on top of a damaged snapshot; verify that snapshot with `dataprism verify`",
+                metadata: ["error": "\(error.message)"])
         }
     }
 }

@@ -205,7 +205,9 @@ struct SnapshotHold: Hashable, Sendable, Codable {
                 let record: Record = try ControlCodec.decodeValue(stored.value ?? [])
                 logged[record.id] = record.hold.map { ($0, batch.firstOffset + Int64(index), context.now) }
             } catch {
-                context.logger.warning("a hold cannot be read", metadata: ["error": "\(error.message)"])
+                context.logger.warning(
+                    "a record that reserves snapshots or records for a reader cannot be read",
+                    metadata: ["error": "\(error.message)"])
             }
         }
         offset = max(offset, batch.end)

@@ -86,7 +86,9 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
     /// Chooses a new prefix for files, because this node has begun to drive another generation.
     func beginRun(of term: Term) {
         run = ("\(term)-" + String(UInt64.random(in: .min ... .max), radix: 36), term)
-        end(CoordinationError(.superseded, "the nodes have changed: ask again"))
+        end(
+            CoordinationError(
+                .superseded, "the cluster's nodes changed before the snapshot was complete; ask for it again"))
     }
 
     /// The newest snapshot that a generation can begin with. nil if there is none: then everything is replayed.
@@ -270,7 +272,8 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
         } catch {
             if !Task.isCancelled {
                 context.logger.warning(
-                    "a view is built without further checkpoints", metadata: ["error": "\(error.message)"])
+                    "a checkpoint was not written, so the view's build goes on without further checkpoints",
+                    metadata: ["error": "\(error.message)"])
             }
             return nil
         }
@@ -352,7 +355,9 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
                 metadata: ["bytes": "\(bytes)"])
         }
         if !surplus.isEmpty {
-            context.logger.notice("daily snapshots are deleted for --snapshot-disk", metadata: ["epochs": "\(surplus)"])
+            context.logger.notice(
+                "daily snapshots are deleted to stay within --snapshot-disk; raise it to keep them",
+                metadata: ["epochs": "\(surplus)"])
         }
         return gone + surplus
     }
@@ -418,7 +423,7 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
             do throws(CoordinationError) {
                 _ = try await make()
             } catch {
-                context.logger.info("there is no last snapshot", metadata: ["reason": "\(error.message)"])
+                context.logger.info("no snapshot was made before stopping", metadata: ["reason": "\(error.message)"])
             }
             group.cancelAll()
         }

@@ -52,7 +52,7 @@ internal import Cluster
         }
         if texts.isEmpty, logAhead >= toleratedMax {
             texts.append(
-                "this node's clock is \(difference(-logAhead)) the time of the newest record: it is behind, or one was ahead; new records get no earlier time"
+                "this node's clock is \(difference(-logAhead)) the time of the newest record: either this clock is behind, or the clock that wrote the record was ahead. New records get no earlier time than that record; check the nodes' clocks"
             )
         }
         return texts

@@ -25,7 +25,7 @@ extension Reports {
             for warning in move.warnings { status.warnings = (status.warnings ?? []) + [warning] }
             if context.configuration.isSafe, status.phase != .paused {
                 let text =
-                    "this node's --safe pauses nothing until it has a share of the work, and a coordinator of its build"
+                    "this node's --safe pauses nothing until the node has a share of the work and the coordinator runs the same build"
                 status.warnings = (status.warnings ?? []) + [text]
             }
             return status

@@ -143,7 +143,7 @@ internal import Logging
                         pendingExchangeBytes: $0.pendingExchangeBytes, error: nil)
                 }
                 continue
-            case .success: error = "has no part in the generation"
+            case .success: error = "has no share of the work at present"
             case .failure(let failure): error = "does not answer: \(failure.message)"
             }
             guard let member = report.node, let assignment = state.cluster.assignment else { continue }
@@ -204,7 +204,7 @@ internal import Logging
     /// - Throws: `notReady` if the node that drives the epochs does not answer.
     func lagLines() async throws(CoordinationError) -> [LagLine] {
         guard let driver = await driverReport() else {
-            throw CoordinationError(.notReady, "the node that drives the epochs does not answer")
+            throw CoordinationError(.notReady, "the node that drives the epochs does not answer; try again in a moment")
         }
         let frontier = Frontier(token: driver.frontier)
         return state.orderedTopics.flatMap { topic in
