@@ -1,4 +1,5 @@
-/// What plans call for enums. The operands are a text or an array of texts, the type's labels, and its name.
+/// The functions that plans call to check and to order the values of enum types. Their operands are a text or an array
+/// of texts, the type's labels, and the type's name.
 package enum EnumFunctions {
     /// The value itself, or an error if it is no label.
     package static let cast: String = "cast_enum"

@@ -1,4 +1,5 @@
-/// All scalar functions, operators and casts, by key and by name.
+/// Lists all scalar functions, operators and casts. The binder looks them up by name to choose a signature, and stores
+/// that signature's key in the plan. Workers then look the function up by that key.
 package enum FunctionRegistry {
     /// Every function, in the order of the tables below.
     package static let all: [ScalarFunction] =

@@ -1,6 +1,7 @@
-/// For `inet` and `cidr`. They are texts in plans, so only the binder can choose among these functions.
+/// Functions and operators of `inet` and `cidr`. Plans represent these types as texts, so only the binder can choose
+/// among these functions.
 package enum NetworkFunctions {
-    /// Begins their keys.
+    /// The keys of these functions begin with this prefix.
     package static let prefix: String = "network_"
 
     static let all: [ScalarFunction] =

@@ -61,7 +61,7 @@ package struct PluginSignature: Hashable, Sendable {
             results: fields(parts[4]), plugin: "", help: "")
     }
 
-    /// For messages, such as `score(bigint) version 2`.
+    /// The name for messages, such as `score(bigint) version 2`.
     package var title: String { "\(name)(\(arguments.map(\.type.name).joined(separator: ", "))) version \(version)" }
 
     /// The ``title``s of the items with these keys.
@@ -88,7 +88,7 @@ package protocol PluginAggregate: Sendable {
     func results(ofStates states: Column, _ errors: inout [RowError]) -> Column
 }
 
-/// The items of the plug-ins that this process has loaded.
+/// Lists the functions and other items that the plug-ins loaded by this process provide.
 package enum PluginRegistry {
     package struct Entry: Sendable {
         package let signature: PluginSignature
@@ -119,7 +119,7 @@ package enum PluginRegistry {
         }
     }
 
-    /// In the order of their keys.
+    /// All entries, in the order of their keys.
     package static var all: [Entry] { loaded.withLock { $0.byKey }.sorted { $0.key < $1.key }.map(\.value) }
 
     package static func entry(key: String) -> Entry? {

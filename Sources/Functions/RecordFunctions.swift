@@ -1,4 +1,4 @@
-/// For row values. In plans they are texts in PostgreSQL's form, such as `(1,"a b",)`.
+/// Functions for SQL's row values. Plans represent a row value as a text in PostgreSQL's form, such as `(1,"a b",)`.
 package enum RecordFunctions {
     /// A field's text as it stands in a row.
     package static let quote: String = "record_quote"

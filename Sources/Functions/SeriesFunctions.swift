@@ -1,4 +1,4 @@
-/// generate_series.
+/// The signatures of `generate_series`, which returns a row for each step between two bounds.
 enum SeriesFunctions {
     static let all: [TableFunction] =
         integers(.integer, Int32.self) + integers(.bigint, Int64.self) + numerics + [

@@ -88,6 +88,6 @@ package enum TableFunctionRegistry {
 
     package static func candidates(named name: String) -> [TableFunction] { byName[name] ?? [] }
 
-    /// Sorted.
+    /// The functions' names, sorted.
     package static var names: [String] { byName.keys.sorted() }
 }

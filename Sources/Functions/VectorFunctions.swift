@@ -1,6 +1,7 @@
-/// For pgvector's `vector`. It is a `real[]` in plans, so only the binder can choose among these functions.
+/// Functions and operators of pgvector's `vector`. Plans represent a vector as a `real[]`, so only the binder can
+/// choose among these functions.
 package enum VectorFunctions {
-    /// Begins their keys.
+    /// The keys of these functions begin with this prefix.
     package static let prefix: String = "vector_"
     package static let type: DataType = .array(of: .real)
 

@@ -1,4 +1,4 @@
-/// The windows of hop(…): a table function over the time, which the planner calls.
+/// The table function behind `hop(…)`, which returns the hopping windows that contain a time. The planner calls it.
 enum WindowFunctions {
     static let all: [TableFunction] = [DataType.timestamp, .timestamptz].flatMap {
         [hop($0), hop($0, cumulates: true)]

@@ -42,7 +42,7 @@ final class AccumulatorState: AggregateState {
         }
     }
 
-    /// Takes all of `pairs`.
+    /// Applies all of `pairs` to their groups' states.
     private func update(_ pairs: inout [Int64], _ columns: [Column], _ sign: Int64) {
         pairs.sort()
         let ends: [Int] = (1...pairs.count).filter { $0 == pairs.count || pairs[$0] >> 32 != pairs[$0 - 1] >> 32 }

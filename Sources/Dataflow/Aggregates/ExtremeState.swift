@@ -98,7 +98,7 @@ private final class AppendOnlyExtremeState<Value: OrderedValue>: AggregateState 
 private struct BytesOrder {
     let type: DataType
 
-    /// SQL's order.
+    /// Compares two values in SQL's order.
     func order(_ a: UnsafeBufferPointer<UInt8>, _ b: UnsafeBufferPointer<UInt8>) -> Int {
         type == .text
             ? RowOrder.compareBytes(a, b)

@@ -1,5 +1,5 @@
-/// What sums of numerics keep besides narrow numbers: a sum of the wide numbers for each scale, and counts of NaN and
-/// the infinities.
+/// The part of a sum of `numeric` values that is not narrow (see ``Decimal``): a sum of the wide numbers for each
+/// scale, and counts of NaN and the infinities.
 struct NumericRest {
     private struct Part {
         var count: Int64 = 0
@@ -64,6 +64,6 @@ struct NumericRest {
         for (scale, part) in list { parts[scale] = part }
     }
 
-    /// An estimate.
+    /// This size is an estimate.
     static let byteCount = 256
 }

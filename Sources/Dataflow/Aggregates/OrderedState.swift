@@ -89,7 +89,7 @@ final class OrderedState: RowsState {
         return Int(min(sum, 0x1p60))
     }
 
-    /// One of the rows, or none.
+    /// Returns the one row that the aggregate picks from each group, if there is such a row.
     private func picked(_ slots: UnsafeBufferPointer<Int32>) -> Column {
         gather(
             slots.map { slot in

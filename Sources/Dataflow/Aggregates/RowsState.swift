@@ -1,4 +1,4 @@
-/// An aggregate that keeps the rows of each group, in order.
+/// The base class of aggregates that must keep all rows of each group, in order, instead of a running result.
 class RowsState: AggregateState {
     final let ordered: OrderedRows
 

@@ -1,4 +1,5 @@
-/// Counts the different cells of ``SketchFunctions`` in each group.
+/// Estimates the number of distinct values in each group, by counting the distinct cells that ``SketchFunctions``
+/// assigns to the values.
 final class SketchState: AggregateState {
     private struct Group {
         var count: Int64 = 0

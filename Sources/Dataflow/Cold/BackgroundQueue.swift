@@ -1,8 +1,8 @@
 internal import Synchronization
 
-/// Runs jobs one after the other, on a thread that lives while there are any.
+/// Runs jobs one after the other on a background thread. The thread exists only while there are jobs.
 final class BackgroundQueue: Sendable {
-    /// The first is in work.
+    /// The running job, followed by the waiting jobs.
     private let jobs = Mutex<[@Sendable () -> Void]>([])
 
     func add(_ job: @escaping @Sendable () -> Void) {

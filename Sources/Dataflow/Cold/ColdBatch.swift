@@ -18,7 +18,8 @@ struct ColdEntry: BitwiseCopyable {
     }
 }
 
-/// Entries in memory, with their bytes.
+/// A list of ``ColdEntry`` values in memory, which owns the bytes that the entries point to. "Cold" state is state that
+/// is kept on disk; see ``ColdStore``.
 struct ColdBatch {
     var entries: [ColdEntry] = []
     private(set) var byteCount: Int = 0
@@ -58,7 +59,7 @@ struct ColdBatch {
         return part
     }
 
-    /// Of sorted entries: each hash once.
+    /// The distinct hashes of the entries, which must be sorted.
     var keys: [UInt64] {
         var keys: [UInt64] = []
         keys.reserveCapacity(entries.count)

@@ -1,4 +1,4 @@
-/// Turns rows into entries and back. This is part of the snapshots' format.
+/// Encodes rows as the entries of a ``ColdStore``, and decodes them. This encoding is part of the snapshot format.
 ///
 /// An entry's first byte is twice the number of its ``StateTable``'s list. Then follows the row as an exact
 /// ``KeyEncoder`` has it. If the row has a wide number, the first byte is odd, and all its numerics are boxed.

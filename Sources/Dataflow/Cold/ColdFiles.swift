@@ -1,12 +1,12 @@
 internal import Glibc
 internal import Synchronization
 
-/// The files of one ``ColdStore``. Threads of their own compact them.
+/// Keeps the files of one ``ColdStore``, and compacts them on background threads.
 final class ColdFiles: Sendable {
     /// Makes one file of some neighbouring ones.
     final class Compaction: Sendable {
         fileprivate let isCancelled: Atomic<Bool> = Atomic(false)
-        /// nil while it runs.
+        /// The result of the job, or nil while it runs.
         let outcome: Mutex<Result<[ColdPart], StateError>?> = Mutex(nil)
     }
 

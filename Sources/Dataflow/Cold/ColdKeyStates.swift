@@ -1,10 +1,11 @@
-/// The states of a processor's keys on disk. A second store has each key with a timer, in the order of the timers.
+/// Keeps the state of each key of a ``KeyedProcessor`` on disk. A second store lists the keys that have a timer, in the
+/// order of the timers.
 final class ColdKeyStates {
     /// Has the rows of the CPU's second table, whose last column is the time of the timer.
     let store: ColdStore
     /// It is made when it is first needed, because a snapshot has only the states.
     private var timers: ColdStore? { store.copies.first }
-    /// No timer is earlier.
+    /// A lower bound for the times of all timers.
     private var earliest: Int64 = .min
 
     init(_ table: StateTable, on disk: ColdDisk) {

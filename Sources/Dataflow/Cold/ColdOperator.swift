@@ -1,9 +1,11 @@
-/// Takes the place of an operator whose state has outgrown memory, and keeps each of its tables in a ``ColdStore``.
+/// Replaces an operator whose state has outgrown memory, and keeps each of that operator's tables on disk in a
+/// ``ColdStore``.
 ///
-/// The rows of an epoch wait until the barrier, and are then taken in the order of their keys' hashes. For each batch, a
-/// new operator gets the state of its keys, as it would from a snapshot. It runs, and its state is written back. So
-/// operators know nothing of the disk. Keys with many rows stay in one such operator: see ``LargeKeys``. So do
-/// frequent keys: see ``HotKeys``.
+/// The rows of an epoch wait until the barrier, and are then processed in batches, in the order of their keys' hashes.
+/// For each batch, a new ordinary operator is loaded with the state of the batch's keys, as if from a snapshot. That
+/// operator processes the batch, and its state is written back. So ordinary operators need no code for the disk.
+///
+/// Keys with many rows (``LargeKeys``) and frequent keys (``HotKeys``) stay loaded in such an operator between batches.
 final class ColdOperator: Operator {
     let shape: ColdShape
     let disk: ColdDisk
@@ -15,7 +17,7 @@ final class ColdOperator: Operator {
     private var unflushed: LargeKeys?
     /// nil if others read the stores in each epoch, or if a key's values are stored apart from it.
     let hot: HotKeys?
-    /// Of an upsert: see ``UpsertOperator/reader``.
+    /// Set only if this operator replaces an upsert; see ``UpsertOperator/reader``.
     weak var reader: TableRows?
     /// So many rows bring about ``ColdVersion/batchBytes`` of state.
     private var batchRows: Int = 256
@@ -35,7 +37,7 @@ final class ColdOperator: Operator {
         }
     }
 
-    /// Between two epochs. It only reads the other operator.
+    /// Copies the state of `other` to disk, without changing `other`. Call it between two epochs.
     init(_ other: Operator, _ shape: ColdShape, on disk: ColdDisk) {
         (self.shape, self.disk) = (shape, disk)
         hot = shape.hasHotKeys && shape.valueColumns.isEmpty ? HotKeys(on: disk) : nil
@@ -136,7 +138,7 @@ final class ColdOperator: Operator {
 
     private func refresh() { versions = stores.map(\.version) }
 
-    /// Rows of one port.
+    /// The rows that have arrived on one input port.
     struct Input {
         var batch: ColdBatch
         let codec: ColdCodec

@@ -1,13 +1,14 @@
-/// What queries read of a view or a table whose rows are in a ``ColdStore``. Its slots are ranges of hashes.
+/// Lets queries read a view or a table whose rows are on disk, in a ``ColdStore``. Where other ``ShardRows`` have
+/// slots, this type has ranges of hashes.
 package final class ColdRows {
     let store: ColdStore
     private let types: [DataType]
     private var history: [Change] = []
     /// There are two to the power of this many slots. It grows with the rows, so that a slot has about one.
     private(set) var slotBits: Int = 8
-    /// Of all rows in ``Change/rows``.
+    /// The total size of ``Change/rows`` over the whole history.
     private var historyBytes: Int = 0
-    /// By their first columns.
+    /// The indexes, by their first column.
     private var indexes: [SortKey: ColdIndex] = [:] {
         didSet { store.copies = indexes.values.map(\.store) }
     }
@@ -87,7 +88,7 @@ package final class ColdRows {
         (store.diskBytes + store.memoryBytes) / max(store.rowCount, 1) * store.vnodeRowsMax * VNode.count
     }
 
-    /// Without the store's.
+    /// The memory that the history takes. The store's own memory is not included.
     var byteCount: Int { history.reduce(historyBytes) { $0 + ($1.others?.memoryBytes ?? 0) } }
 
     func version(asOf epoch: Int64) -> ColdVersion { history.first { $0.epoch > epoch }?.before ?? store.version }

@@ -1,6 +1,6 @@
 internal import Glibc
 
-/// Makes a ``ColdRun`` of entries that come in order.
+/// Writes a ``ColdRun``, a sorted file of state on disk. The caller must add the entries in order.
 final class ColdRunWriter {
     private let disk: ColdDisk
     /// nil for a run in memory.

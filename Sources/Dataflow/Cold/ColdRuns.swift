@@ -1,4 +1,5 @@
-/// A run as one store has it.
+/// One store's share of a ``ColdRun``. If the run was written by a worker with other vnodes, only the entries of some
+/// vnodes belong to the store.
 struct ColdPart: Sendable {
     let run: ColdRun
     /// If the run came from a worker with other vnodes: those that count.
@@ -177,7 +178,7 @@ extension ColdRun {
 }
 
 extension [UInt64] {
-    /// Both are ascending.
+    /// Returns the hashes that are not in `others`. Both lists must be ascending.
     func without(_ others: [UInt64]) -> [UInt64] {
         guard !others.isEmpty else { return self }
         var next: Int = 0

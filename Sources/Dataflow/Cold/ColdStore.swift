@@ -1,6 +1,8 @@
-/// Rows by key, mostly on disk: a log-structured merge tree in the order of the keys' hashes.
+/// Keeps rows by key on disk, for state that exceeds memory ("cold" state). It is a log-structured merge tree, ordered
+/// by the hashes of the keys.
 ///
-/// New rows are sorted into runs in memory, and these become files. Adding rows needs no read. On its worker's thread.
+/// New rows are sorted into runs in memory, and these runs are written to files. Adding rows needs no read. Use a store
+/// only on its worker's thread.
 package final class ColdStore {
     /// What a store is for.
     enum Use {

@@ -1,6 +1,7 @@
 internal import Synchronization
 
-/// The rows that a ``ColdStore`` had at one moment. Queries read it, and snapshots name its files.
+/// The rows that a ``ColdStore`` had at one point in time. Queries read such a version, and snapshots refer to its
+/// files.
 package struct ColdVersion: Sendable {
     var parts: [ColdPart]
     var codec: ColdCodec

@@ -1,7 +1,8 @@
-/// An ordinary operator that has the frequent keys of a ``ColdOperator``, so that their rows need no disk.
+/// Keeps the frequent keys of a ``ColdOperator`` in an ordinary operator in memory, so that their rows need no disk
+/// access.
 ///
-/// A key's state is either here or in the stores. All keys go back before anybody else reads the stores, as a snapshot
-/// does. Those that are still frequent return with their next row.
+/// A key's state is either here or in the stores on disk, never in both. All keys are written back before anything else
+/// reads the stores, as a snapshot does. A key that is still frequent is loaded again with its next row.
 final class HotKeys {
     /// nil while it has no keys.
     private(set) var operation: Operator?

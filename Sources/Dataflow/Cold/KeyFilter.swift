@@ -1,8 +1,9 @@
-/// A Bloom filter of hashes that needs one cache line for each. About one in 200 absent keys passes it.
+/// A Bloom filter of key hashes, which tells that a key is absent without a read from disk. A test touches one cache
+/// line. About one in 200 absent keys passes the filter.
 struct KeyFilter: Sendable {
     typealias Line = SIMD8<UInt32>
 
-    /// Without any, all keys pass.
+    /// The filter's bits. A filter without lines lets all keys pass.
     private(set) var lines: [Line]
 
     private static var bitsPerKey: Int { 12 }

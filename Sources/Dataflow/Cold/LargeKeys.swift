@@ -1,15 +1,16 @@
-/// An ordinary operator that has the large keys of a ``ColdOperator``, so that a change need not read them.
+/// Keeps the keys of a ``ColdOperator`` that have many rows in an ordinary operator, so that a change to such a key
+/// need not read all its rows from disk.
 ///
-/// Only the changed rows go to the stores, at once. So these always have all state, and it can be dropped at any time. If
-/// it exceeds memory, its blocks become mappings of files (``StateDisk``).
+/// Changed rows are written through to the stores at once. So the stores always have all state, and this cache can be
+/// dropped at any time. If the cache exceeds memory, its blocks become mappings of files (``StateDisk``).
 final class LargeKeys {
     let operation: Operator
-    /// Their hashes.
+    /// The hashes of the keys that `operation` holds.
     private(set) var keys: Set<UInt64> = []
     /// Those that have got rows lately.
     private var used: Set<UInt64> = []
     private var rowsSinceCount: Int = 0
-    /// One for each table.
+    /// A journal for each of the operator's tables.
     private let journals: [RowJournal]
 
     /// It costs little to read a smaller key again.

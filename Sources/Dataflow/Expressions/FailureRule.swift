@@ -1,4 +1,5 @@
-/// A view or a sink that dead letters hold as a whole: its readers are refused, and its sinks wait.
+/// Describes a view or a sink that is held back as a whole while certain dead letters exist. Queries of such a view are
+/// refused, and such a sink waits.
 package struct FailureRule: Sendable {
     package let relation: RelationID
     package let hold: FailureHold

@@ -1,4 +1,4 @@
-/// A relation whose rows a corrected fault may have made wrong.
+/// A relation whose rows may be wrong, because they were computed by a release with a bug that has since been fixed.
 package struct OutdatedRelation: Sendable {
     package let relation: Relation
     package let faults: [KnownFault]

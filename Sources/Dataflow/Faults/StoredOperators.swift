@@ -1,9 +1,10 @@
-/// The operators that compute one relation from the tables and materialized views that it reads, shared ones included.
+/// The operators that compute one relation from the tables and materialized views that it reads, including operators
+/// that it shares with other relations.
 ///
-/// ``KnownFault`` looks for its signs in them.
+/// ``KnownFault`` inspects these operators to find out whether a bug of an earlier release affects the relation.
 package struct StoredOperators {
     package let relation: Relation
-    /// In topological order.
+    /// The operators, in topological order.
     package let nodes: [GraphNode]
     package let catalog: CatalogState
 

@@ -1,4 +1,5 @@
-/// The part of each slot of a ``KeyTable``, while vnodes move away. So no step of a move has to read all keys.
+/// Remembers, for each slot of a ``KeyTable``, which part of a vnode the slot's key belongs to. It is kept while vnodes
+/// move to other workers, so that no step of the move has to read all keys.
 struct KeyParts {
     private var parts: [UInt16] = []
     /// These slots have got another key since.

@@ -1,5 +1,5 @@
-/// The hash table that a ``KeyTable`` will soon need. A move builds it a little with each step, so that no epoch
-/// waits for all keys.
+/// The next hash table of a growing ``KeyTable``, built ahead of need. While a worker receives vnodes, each step of the
+/// move builds a little of it, so that no epoch has to wait until all keys are rehashed.
 final class NextHashTable {
     let capacity: Int
     /// It has the keys of the slots below this.

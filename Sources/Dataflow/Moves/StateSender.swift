@@ -1,4 +1,5 @@
-/// Takes rows out of a worker's tables for other workers, between two epochs. They travel as a snapshot would have them.
+/// Takes the rows of moving vnodes out of a worker's tables between two epochs, to send them to other workers. The rows
+/// travel in the form that a snapshot uses.
 package final class StateSender {
     /// Which rows of a table go where.
     package enum Route {

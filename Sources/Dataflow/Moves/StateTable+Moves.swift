@@ -47,7 +47,7 @@ extension StateTable {
         store?.isLeaving = isLeaving
     }
 
-    /// The move is over.
+    /// Frees the keys' parts when a move is over.
     package func forgetParts() { keys?.parts = KeyParts() }
 
     /// Passes on all rows, also of a table without keys.

@@ -1,4 +1,5 @@
-/// The state and the work of each vnode, as far as some workers know them.
+/// The size of each vnode's state and the number of rows that it has received, as measured by one worker or added up
+/// over several.
 package struct VNodeLoad: Hashable, Sendable, Codable {
     /// About how many bytes each has, in memory or on disk.
     package var bytes: [Int] = Array(repeating: 0, count: VNode.count)

@@ -8,7 +8,7 @@ final class AggregateOperator: Operator {
     let inputTypes: [DataType]
     let keys: KeyTable
     let encoded = EncodedKeys()
-    /// Of the columns that keep groups apart.
+    /// Encodes the columns that keep groups apart.
     private let apart: KeyEncoder?
     var calls: [Call] = []
     var distincts: [Distinct] = []
@@ -21,7 +21,7 @@ final class AggregateOperator: Operator {
     /// Slots touched in this epoch, in order, and what they showed before it.
     private var touched: [Int32] = []
     private var before: [Before] = []
-    /// For each of them, whether it had a row.
+    /// For each touched group, whether it had a row before.
     private var existed: [Bool] = []
     /// Shows one row even if there is no input, since there are no group columns. Only the owner of the empty key does
     /// this; on other workers, which have part of the input, the total is a group like any other.
@@ -51,7 +51,7 @@ final class AggregateOperator: Operator {
         let call: AggregateCall
         /// nil for `count(*)`, which is the group's row count.
         let state: AggregateState?
-        /// One of `distincts` passes its rows on.
+        /// Whether the call gets its rows through one of `distincts`.
         let isDistinct: Bool
         /// The arguments, then the sort keys of an ordered aggregate.
         let columns: [Int]

@@ -1,5 +1,5 @@
-/// Feeds a filter or a projection that calls a volatile function. That must see each row of its input once, and equal
-/// rows one by one.
+/// Wraps a filter or a projection that calls a volatile function, such as `random()`. It makes sure that the inner
+/// operator sees each input row once, and sees equal rows one by one, so that each gets its own value.
 final class DrawingOperator: Operator {
     private let inner: Operator
     private let types: [DataType]

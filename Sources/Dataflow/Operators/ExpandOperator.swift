@@ -1,5 +1,5 @@
-/// Makes rows of each input row with set-returning functions. Linear: weights pass on. If a function fails on a row,
-/// the row goes to the errors instead.
+/// Turns each input row into the rows that set-returning functions give for it. They get the weight of the input row.
+/// If a function fails on a row, the row goes to the operator's errors instead.
 final class ExpandOperator: Operator {
     private let spec: OperatorKind.Expand
     private let calls: [Call]

@@ -28,7 +28,7 @@ struct ExpiryPace {
         isDue(limit: limit, entries: max(keys.count, Int(keys.slotEnd) / 2))
     }
 
-    /// A search begins.
+    /// Resets the counts at the start of a search.
     mutating func begin() {
         oldest = .max
         addedSinceSearch = 0

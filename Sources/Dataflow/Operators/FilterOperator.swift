@@ -1,4 +1,4 @@
-/// Rows where the condition is true. Linear: weights pass on.
+/// Passes on the rows for which a condition is true, with their weights unchanged. It keeps no state.
 final class FilterOperator: Operator {
     private let condition: CompiledExpression
     private let plugins: [String]

@@ -1,7 +1,8 @@
-/// Rows by key, for the lookups of any number of views. Until its worker's epoch ends, it has them both without and with
-/// that epoch's changes.
+/// Keeps rows by key, so that the joins of any number of views can look them up in one shared copy. Until the worker's
+/// epoch ends, a reader can see the rows both with and without that epoch's changes.
 ///
-/// If its key is that of a table, it keeps only the changes: see ``TableLookup``.
+/// If its key is the key of a table, the operator keeps only the changes, and the other rows are read from the table;
+/// see ``TableLookup``.
 final class IndexOperator: Operator {
     /// The rows of the last epoch, unless they are in ``cold``.
     private var stored: Arrangement
@@ -12,7 +13,7 @@ final class IndexOperator: Operator {
     /// Made of the changes when a lookup needs them. Over a table, these are only the rows that have gone.
     private var overlay: Arrangement?
     private var changedKeys: KeyTable?
-    /// Those of an earlier epoch with few changes, emptied.
+    /// An emptied overlay and key table from an earlier epoch with few changes, kept for reuse.
     private var spareOverlay: Arrangement?
     private var spareKeys: KeyTable?
     private static var spareRowsMax: Int32 { 64 }

@@ -1,4 +1,5 @@
-/// One step of a multiway join. Its rows wait until the index has all changes of the epoch.
+/// One step of a multiway join, which looks up its rows' partners in an index. The rows wait until the index has all
+/// changes of the epoch.
 final class LookupOperator: Operator {
     private let spec: OperatorKind.Lookup
     /// It has no rows, and only encodes keys.

@@ -1,7 +1,11 @@
-/// One operator of a worker's graph: takes changes and emits changes.
+/// The base class of the operators in a worker's graph, such as filters, joins and aggregates. An operator turns
+/// changes of its inputs into changes of its output, so that a view is updated without being computed again.
 ///
-/// The law: after any barrier, the sum of what it emitted is a function of the sum of what it took. Within an epoch it
-/// may emit rows as they come, or wait until ``flush(_:)`` and emit its net change. Subclasses override what they need.
+/// In each epoch, the ``Worker`` passes batches to ``process(_:port:emit:)``. When all inputs have reached the barrier,
+/// which ends their rows for the epoch, the worker calls ``flush(_:)``. An operator may emit rows as they come, or wait
+/// for the flush and emit only its net change. Subclasses override what they need.
+///
+/// After any barrier, the sum of all that an operator has emitted depends only on the sum of all that it has taken.
 package class Operator {
     /// Receives row errors: `rowErrorColumns`, with the weight of the row that failed.
     var errors: (any RowOutput)?
@@ -146,7 +150,7 @@ package class Operator {
 }
 
 extension Delta {
-    /// A copy of these rows.
+    /// Returns a copy of a range of consecutive rows.
     func neighbours(_ rows: Range<Int>) -> Delta {
         Delta(columns: columns.map { $0.neighbours(rows) }, weights: weights?.neighbours(rows), count: rows.count)
     }

@@ -1,4 +1,5 @@
-/// Pairs of a row of a batch and a stored row, with the stored row's weight.
+/// The matches that a join has found for a batch. Each pair consists of a row of the batch, a stored row of the other
+/// side, and the stored row's weight.
 struct Pairs {
     var batch: UnsafeBufferPointer<Int32>
     var stored: UnsafeBufferPointer<Int32>

@@ -1,5 +1,5 @@
-/// Computes one column per expression. Linear: weights pass on. If an expression fails on a row, the row goes to the
-/// errors instead.
+/// Computes one output column for each expression, and leaves the weights unchanged. If an expression fails on a row,
+/// the row goes to the operator's errors instead.
 final class ProjectOperator: Operator {
     private let expressions: [CompiledExpression]
     /// For each expression, whether it is more than a column or a constant.

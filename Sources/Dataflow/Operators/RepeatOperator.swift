@@ -1,4 +1,4 @@
-/// Multiplies each row's weight by its count, and drops the column with the count. Linear.
+/// Multiplies each row's weight by the count in one of its columns, and drops that column. It keeps no state.
 final class RepeatOperator: Operator {
     private let count: Int
 

@@ -1,7 +1,7 @@
 internal import CXXHash
 
-/// Session windows. A row belongs to the session that its time falls into. The barrier emits again the rows whose
-/// session changed, because a new row joined two sessions or a retraction split one.
+/// Assigns rows to session windows by their times. At the barrier, it emits again the rows whose session has changed,
+/// because a new row joined two sessions or a retraction split one.
 final class SessionOperator: Operator {
     private let spec: OperatorKind.Session
     private let types: [DataType]

@@ -1,7 +1,10 @@
-/// A filter by the clock. Linear at any one time: a row's own values give the one span of time in which it is visible.
-/// So a new row is over, visible or due later, and its future changes are kept in order of their time.
+/// Filters rows by a condition on the clock, such as `time > now() - interval '1 hour'`.
 ///
-/// A gate is the same filter with a watermark for its clock. It learns the epoch's watermark only at the barrier.
+/// A row's own values determine the one span of time in which it passes. So a new row has either expired, or is
+/// visible, or is due later. The operator keeps the rows' future insertions and retractions in the order of their
+/// times.
+///
+/// A gate is the same filter with a watermark as its clock. It learns the epoch's watermark only at the barrier.
 final class TemporalOperator: Operator {
     private let spec: OperatorKind.Temporal
     private let types: [DataType]

@@ -1,8 +1,9 @@
-/// The first rows of each partition. At the barrier a changed partition emits the difference between what it showed and
-/// what it shows.
+/// Keeps the first rows of each partition in some order, as for `ORDER BY … LIMIT`. At the barrier, each changed
+/// partition emits the difference between its previous first rows and its present first rows.
 ///
-/// All rows are kept, since a retraction may bring any of them to the top. For append-only input only the rows shown
-/// are kept; with ranks, those shown at the last barrier and those that may still be.
+/// The operator stores all rows, because a retraction may bring any row to the top. If the input is append-only, it
+/// stores only the rows that it shows. If it also emits ranks, it stores the rows shown at the last barrier and those
+/// that may be shown at the next.
 final class TopNOperator: Operator {
     private typealias Entry = OrderedRows.Entry
 

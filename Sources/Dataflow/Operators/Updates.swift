@@ -1,9 +1,10 @@
-/// Some columns of a row. Columns beyond 128 share the bits of earlier ones, so it may name too many.
+/// A set of a row's columns, such as those that an update changes. Columns beyond the first 128 share the bits of
+/// earlier columns, so the set may claim to contain more columns than were inserted.
 struct ColumnSet: Equatable {
     private var bits: UInt128
 
     static var empty: ColumnSet { ColumnSet(bits: 0) }
-    /// As a change, it also stands for rows that come or go.
+    /// All columns. As a description of a change, this also stands for rows that are inserted or removed.
     static var all: ColumnSet { ColumnSet(bits: .max) }
 
     func contains(_ column: Int) -> Bool { bits & 1 &<< UInt128(column) != 0 }

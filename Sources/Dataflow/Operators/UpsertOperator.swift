@@ -1,5 +1,6 @@
-/// The latest row per key. A row of positive weight replaces its key's row, one of negative weight removes it. In each
-/// epoch a key emits at most one retraction and one insertion.
+/// Keeps the latest row for each key, as a table with a primary key does. A row with a positive weight replaces its
+/// key's row, and a row with a negative weight removes it. In each epoch, a key emits at most one retraction and one
+/// insertion.
 final class UpsertOperator: Operator {
     let key: [Int]
     /// A row does not replace one that has a greater value in this column. NULL is the least.
@@ -84,7 +85,7 @@ final class UpsertOperator: Operator {
         for slot in other.touched where current[Int(slot)] < 0 { keys.remove(slot) }
     }
 
-    /// Between two epochs, the numbers of all rows.
+    /// The numbers of all rows. Read it only between two epochs.
     var currentRows: [Int32] { (0..<current.count).map { current[$0] }.filter { $0 >= 0 } }
 
     /// The number of the row that each key had at the last flush; −1 for none.
@@ -288,7 +289,7 @@ final class UpsertOperator: Operator {
         reader.note(added: change.added, removed: change.removed, hashes: change.hashes)
     }
 
-    /// Between two epochs: the next one emits all rows as new ones.
+    /// Makes the next epoch emit all rows as if they were new. Call it between two epochs.
     func announceRows() {
         for slot in 0..<current.count where current[slot] >= 0 {
             before[slot] = -1
@@ -296,7 +297,7 @@ final class UpsertOperator: Operator {
         }
     }
 
-    /// Between two epochs.
+    /// Whether the next epoch will emit rows because of ``announceRows()``. Read it only between two epochs.
     var isAnnouncing: Bool { !touched.isEmpty }
 
     override func showAll(_ emit: (Delta) -> Void) { tables[0].showAll(emit) }

@@ -1,5 +1,5 @@
-/// Finds the best entry of any range of ``RowLists`` in logarithmic time. It remembers that of each node until the node
-/// changes.
+/// Finds the best entry, such as the minimum, in any range of a ``RowLists`` in logarithmic time. It caches the best
+/// entry of each tree node until that node changes.
 package final class BestEntries {
     package typealias Entry = RowLists.Entry
 
@@ -10,7 +10,7 @@ package final class BestEntries {
 
     private let lists: RowLists
     private let isBetter: (Entry, Entry) -> Bool
-    /// By ``RowLists/Child/id``.
+    /// The cached best entry of each tree node, by ``RowLists/Child/id``.
     private var known = StateArray<Known>()
 
     package init(_ lists: RowLists, isBetter: @escaping (Entry, Entry) -> Bool) {

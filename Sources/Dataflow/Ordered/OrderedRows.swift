@@ -106,7 +106,7 @@ final class OrderedRows {
         return row
     }
 
-    /// For an owner that changes the lists itself.
+    /// Notes a change that the owner has made directly in the lists.
     @inline(__always)
     func note(_ row: Int32, weight: Int64, of slot: Int32) {
         if notes?.takes(slot, rows: count(of: slot)) == true { notes?.add(row, weight: weight, of: slot) }
@@ -122,7 +122,7 @@ final class OrderedRows {
         remove(range, of: slot, isNoted: notes?.takes(slot, rows: count(of: slot) - range.count) == true)
     }
 
-    /// The key goes too.
+    /// Removes all rows of a key, and the key itself.
     func removeAll(of slot: Int32) { remove(0..<count(of: slot), of: slot, isNoted: notes?.journal.isCopying == true) }
 
     private func remove(_ range: Range<Int>, of slot: Int32, isNoted: Bool) {

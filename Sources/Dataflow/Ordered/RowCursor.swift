@@ -1,8 +1,8 @@
-/// Reads and changes one of some ``RowLists`` at a time. Positions near the last one take constant time.
+/// Reads and changes one list of a ``RowLists`` at a time. Access near the last position takes constant time.
 struct RowCursor {
     typealias Entry = RowLists.Entry
 
-    /// Its owner keeps them.
+    /// The cursor's owner keeps the lists alive.
     unowned(unsafe) let lists: RowLists
     private(set) var slot: Int32 = 0
     private(set) var count: Int = 0

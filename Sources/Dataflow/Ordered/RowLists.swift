@@ -20,11 +20,11 @@ package final class RowLists {
     struct Node: BitwiseCopyable {
         /// Where its entries or children begin.
         fileprivate var start: Int32 = 0
-        /// The entries below it.
+        /// The number of entries below this node.
         fileprivate(set) var count: Int32 = 0
         fileprivate var length: UInt8 = 0
         fileprivate var room: UInt8 = 0
-        /// 0 for a leaf.
+        /// The node's height in the tree, which is 0 for a leaf.
         fileprivate var height: UInt8 = 0
 
         var all: Range<Int> { 0..<Int(count) }

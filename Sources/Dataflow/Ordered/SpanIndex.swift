@@ -13,7 +13,7 @@ final class SpanIndex {
     /// An entry has a span's low end as its place, and the high one as its value.
     private let lists = RowLists()
     private let highest: BestEntries
-    /// By row number.
+    /// The lower end of each row's span, by row number.
     private var lows = StateArray<Int64>()
     /// No span was ever longer.
     private var widest: UInt64 = 0

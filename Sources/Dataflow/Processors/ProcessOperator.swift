@@ -8,7 +8,7 @@ final class ProcessOperator: Operator {
     /// The columns that must not be NULL.
     private let required: [(column: Int, name: String)]
     private var waiting: WaitingRows
-    /// With ``cold``, only those of one batch.
+    /// The states of the keys. If ``cold`` is set, only the keys of one batch are here.
     private var states: KeyStates
     private var cold: ColdKeyStates?
     /// nil if keys go on after a failure.
@@ -18,7 +18,7 @@ final class ProcessOperator: Operator {
     /// All rows of a query, some of which may be taken back before its end.
     private var unsettled: (rows: [Delta], bytes: Int) = ([], 0)
     private var tally: WatermarkTally = WatermarkTally()
-    /// For ``KeyedRows``.
+    /// Scratch space for ``KeyedRows``.
     private var places: [Int32] = []
 
     /// A call has at most so many rows and keys.

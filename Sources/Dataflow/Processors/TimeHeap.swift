@@ -1,4 +1,4 @@
-/// Numbers, each with a time. The one with the earliest time comes first.
+/// A priority queue of numbers, each with a time. The number with the earliest time is removed first.
 struct TimeHeap {
     struct Item {
         var time: Int64

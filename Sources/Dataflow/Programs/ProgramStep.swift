@@ -2,7 +2,7 @@
 // SAFETY: a run has it alone, from `takeSteps` until `giveBack`.
 final class ProgramSteps: @unchecked Sendable {
     let output: ProgramStep
-    /// Those that several others read.
+    /// The steps whose rows several other steps read.
     let shared: [ProgramStep]
     /// Set when the run must end: a row has failed, or the work is too much.
     let stop = StopFlag()

@@ -1,10 +1,11 @@
 internal import Synchronization
 
-/// A query that is ready to run with any arguments, on any thread, without a ``Worker``.
+/// A compiled query that reads few rows. It runs with any arguments and on any thread, and saves the cost of building a
+/// ``Worker``.
 ///
-/// A run asks the last operator for its rows, and each operator asks its inputs for only those that it can use. So a
-/// filter or a join's other side decides which keys and ranges of a relation are read. A run holds few rows. If they turn
-/// out to be many, or if anything fails, it declines, and the query runs in the ordinary way.
+/// A run asks the last operator for its rows, and each operator asks its inputs only for the rows that it can use. So a
+/// filter, or the other side of a join, decides which keys and ranges of a relation are read. If the rows turn out to
+/// be many, or if anything fails, the run gives no answer, and the caller runs the query in the ordinary way.
 package final class QueryProgram: Sendable {
     /// What a scan needs to know of its relation.
     struct ScannedRelation: Sendable {
@@ -20,7 +21,7 @@ package final class QueryProgram: Sendable {
     let plan: QueryPlan
     /// These parts, over the arguments as columns.
     let constants: [Expression]
-    /// By argument. nil for those that it does not use.
+    /// The type of each argument, or nil if the query does not use that argument.
     let argumentTypes: [DataType?]
     let scans: [OperatorID: ScannedRelation]
     /// The views whose dead letters could make any answer wrong, and those that could only make an empty one wrong.

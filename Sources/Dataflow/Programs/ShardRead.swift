@@ -1,4 +1,5 @@
-/// One step of a ``QueryProgram`` that reads a relation. Each shard that may have such rows is asked the same.
+/// A request by one step of a ``QueryProgram`` for rows of a relation. The same request goes to each shard that may
+/// have such rows.
 package struct ShardRead: Sendable {
     /// What shards have found.
     package struct FoundRows: Sendable {

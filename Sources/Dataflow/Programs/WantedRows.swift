@@ -1,4 +1,5 @@
-/// The rows of an operator, or of a relation, that the rest of a query can use.
+/// Describes which rows of an operator or a relation the rest of a query can use. A ``QueryProgram`` passes it down to
+/// its inputs, so that they read no more than needed.
 struct WantedRows: Sendable {
     /// By column. Whoever is asked gives exactly the rows within these ranges.
     var ranges: [Int: ColumnRange] = [:]

@@ -21,7 +21,7 @@ package final class ColumnCache: Sendable {
         package private(set) var count: Int = 0
         fileprivate var stores: [Int: RowStore] = [:]
 
-        /// Without rows.
+        /// Creates empty stores for these columns.
         package init(_ columns: Set<Int>, of types: [DataType]) {
             for column in columns { stores[column] = RowStore(types: [types[column]]) }
         }

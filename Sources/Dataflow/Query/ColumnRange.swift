@@ -1,7 +1,7 @@
-/// What a query's conditions say about the values of one column. NULL is never among them.
+/// The values of one column that a query's conditions allow. NULL is never among them.
 package struct ColumnRange: Sendable {
     package struct Bound: Sendable {
-        /// A column of one row.
+        /// The value, as a column with one row.
         package var value: Column
         package var isStrict: Bool
     }
@@ -73,7 +73,7 @@ struct RowBound: Sendable {
 /// Reads conditions for what they say about single columns. Rows outside the ranges fail the conditions. Rows inside
 /// may fail them too.
 struct RangeFinder {
-    /// By column of the relation.
+    /// The ranges, by column of the relation.
     private(set) var ranges: [Int: ColumnRange] = [:]
     /// The comparisons of several columns at once, by columns of the relation.
     private(set) var bounds: [RowBound] = []

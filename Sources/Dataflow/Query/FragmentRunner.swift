@@ -1,7 +1,8 @@
-/// Runs a fragment over the rows of one place, part by part.
+/// Runs a ``QueryFragment`` over the rows of one relation where they are kept. The caller feeds the rows in parts, and
+/// takes the results.
 package final class FragmentRunner {
     private let fragment: QueryFragment
-    /// Those that the worker runs: all but a top-n.
+    /// The nodes that the worker runs, which are all except a top-n.
     private let nodes: [GraphNode]
     private var worker: Worker?
     private let collector: RowCollector
@@ -13,9 +14,9 @@ package final class FragmentRunner {
     /// Results that wait to be taken. Of a top-n, the rows that may be among the first.
     private var kept: [Delta] = []
     private var (keptCount, keptBytes): (Int, Int) = (0, 0)
-    /// Of a top-n, over its own columns.
+    /// If the fragment ends in a top-n, this drops rows that cannot be among the first. It uses the top-n's columns.
     private var firstRows = RowPrefilter()
-    /// Of an analyzed query, all rows that it was given.
+    /// All rows that the fragment was given. They are kept only if the query is being analyzed.
     private var given: [Delta] = []
     private var givenBytes: Int = 0
     /// How many rows have reached the top-n, or the end.

@@ -1,6 +1,8 @@
-/// Where a query's joins let the rows of one relation say which rows of another can matter.
+/// Finds the joins of a query through which the rows of one relation determine which rows of another relation are
+/// needed.
 ///
-/// So a join of a few rows with a large table finds their partners by key or index, and only those travel.
+/// A join of a few rows with a large table can then fetch just their partners, by key or by index, instead of reading
+/// the whole table.
 package struct JoinLinks: Sendable {
     private typealias ColumnReference = (relation: RelationID, column: Int)
 
@@ -133,7 +135,7 @@ extension QueryFragment {
 }
 
 extension Expression {
-    /// Without a cast of a whole number to a wider type.
+    /// The expression without a cast of an integer to a wider type.
     package var unwidened: Expression {
         guard case .call(let name, let operands, _) = self,
             ["cast_integer(smallint)", "cast_bigint(smallint)", "cast_bigint(integer)"].contains(name)

@@ -64,7 +64,7 @@ package struct LookUp: Sendable {
 package struct ViewPartitioning {
     private var places = RowDistribution()
 
-    /// Of all nodes in topological order.
+    /// `nodes` must be all nodes of the graph, in topological order.
     package init(_ nodes: [GraphNode]) { for node in nodes { places.add(node) } }
 
     package func knows(_ node: OperatorID) -> Bool { places.types[node] != nil }

@@ -1,4 +1,5 @@
-/// Finds the scans of a query in which a missing row leaves other rows wrong.
+/// Finds the relations of a query in which a missing row, such as one that has failed, would make other rows of the
+/// answer wrong.
 package struct MissingRowEffects {
     /// The relations in which a missing row can let a wrong row through: the query shows rows that have no partner there, or
     /// tests an aggregate of them, as `HAVING` and `EXCEPT` do.

@@ -1,4 +1,5 @@
-/// Finds the readers whose probes cover changed rows of one relation. That takes as long with many other readers as with none.
+/// Finds the readers whose probes (``ShardProbe``) cover the changed rows of one relation. The search takes no longer
+/// when many unaffected readers exist.
 ///
 /// A probe is found by the hash of the values that it names, and among those with equal values by the bounds of one column.
 package final class ProbeIndex<Reader: AnyObject> {
@@ -53,7 +54,7 @@ package final class ProbeIndex<Reader: AnyObject> {
     private static var firstProbesMax: Int { 8 }
 
     private var readingAll: [ObjectIdentifier: ListedProbe] = [:]
-    /// By the hash of the listed columns' values.
+    /// The probes, by their shape and by the hash of the values of the listed columns.
     private var buckets: [ProbeShape: [UInt64: ProbeBucket]] = [:]
 
     package init() {}

@@ -1,4 +1,5 @@
-/// The cheapest way to the rows that a fragment needs. Shards and EXPLAIN find it in the same way.
+/// Chooses the cheapest way to read the rows that a ``QueryFragment`` needs. Shards and `EXPLAIN` both use this type,
+/// so `EXPLAIN` shows what the shards do.
 package struct RowAccess: Sendable {
     package enum Path: Sendable {
         /// The query wants no row.
@@ -9,13 +10,13 @@ package struct RowAccess: Sendable {
         case all
     }
 
-    /// By column of the relation.
+    /// The wanted ranges, by column of the relation.
     package var ranges: [Int: ColumnRange] { wanted.ranges }
     /// The first keys of the fragment's order, as far as they are columns of the relation. Empty without a limit.
     package var order: [SortKey] { wanted.order }
     /// How many rows of that order count.
     package var limit: Int? { wanted.limit }
-    /// Of the ranges alone.
+    /// A prefilter that tests only the ranges.
     var prefilter: RowPrefilter { RowPrefilter(ranges, types: types) }
     let wanted: WantedRows
     let types: [DataType]
@@ -57,7 +58,7 @@ package struct RowAccess: Sendable {
         }
     }
 
-    /// For a step of a ``QueryProgram``.
+    /// Chooses the access for a step of a ``QueryProgram``.
     init(_ wanted: WantedRows, types: [DataType], key: [Int], indexes: [[SortKey]]) {
         self.wanted = wanted
         self.types = types

@@ -17,7 +17,7 @@ final class RowCollector: OutputProvider, RowOutput {
 
     init(_ types: [DataType]) { self.types = types }
 
-    /// At the end: the first error that was not taken back.
+    /// The first error that was not retracted. Read it after the query's last row.
     var finalError: QueryError? { error ?? pending.values.min { $0.place < $1.place }?.error }
 
     private func note(errors: Delta) {

@@ -1,6 +1,7 @@
-/// The rows of one relation that a run of a query has asked for, whether or not it found any.
+/// Describes the rows of one relation that a run of a query has asked for, whether or not it found any.
 ///
-/// A run gives the same answer at a later epoch unless a row that one of its probes ``covers(_:row:)`` has come or gone.
+/// The query gives the same answer at a later epoch unless a row was inserted or removed that one of its probes covers
+/// (``covers(_:row:)``).
 package struct ShardProbe: Sendable {
     package let relation: RelationID
     /// What the rows must be like, by column of the relation. If it is empty, the run has asked for any row.

@@ -1,6 +1,7 @@
 internal import Glibc
 
-/// Rows in an order. All columns break ties, so the result does not depend on how the rows came.
+/// Sorts the rows of a query's answer in memory. Ties are broken by all columns, so the result does not depend on the
+/// order in which the rows arrived.
 package struct SortedRows {
     /// All rows, as they came.
     package let rows: Delta

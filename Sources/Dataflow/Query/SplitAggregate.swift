@@ -1,4 +1,5 @@
-/// An aggregate in two steps: each place groups its own rows, and the query puts the groups together.
+/// Splits a query's aggregate into two steps. The rows are first grouped where they are kept, and the query then merges
+/// these partial groups.
 struct SplitAggregate {
     let partial: GraphNode
     /// They read the groups of ``partial``. The last one takes the place of the whole aggregate.

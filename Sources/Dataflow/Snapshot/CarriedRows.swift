@@ -1,4 +1,5 @@
-/// The rows of a table's former version, on their way from a snapshot into the new one.
+/// Carries the rows of a table's previous version from a snapshot into the table's new version, and converts them to
+/// the new columns.
 package struct CarriedRows {
     private let former: UpsertOperator
     private let successor: UpsertOperator

@@ -1,8 +1,8 @@
-/// State that is just some words for each slot. It gives the same bytes as ``StateBytes``, but array by array, which is
-/// several times faster.
+/// Describes an array of state with a fixed number of words for each slot, so that snapshots can copy it directly. The
+/// bytes are the same as those of ``StateBytes``, but copying array by array is several times faster.
 struct PlainState {
     let base: UnsafeMutableRawPointer
-    /// A multiple of 8.
+    /// The size of a slot's state in bytes, which is a multiple of 8.
     let size: Int
     let stride: Int
 

@@ -1,4 +1,4 @@
-/// What an operator or a view of a former version has kept, on its way from a snapshot into the new version.
+/// Carries the state of an operator or a view from a snapshot of its previous version into the new version.
 ///
 /// The snapshot is loaded into a copy of the former operator first, because only that can tell which rows of older files still count.
 package struct PreviousState {

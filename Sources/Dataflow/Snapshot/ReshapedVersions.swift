@@ -1,4 +1,4 @@
-/// The state of a ``VersionsOperator``, on its way from a snapshot to a successor whose table has other columns.
+/// Carries the state of a ``VersionsOperator`` from a snapshot into a successor whose table has other columns.
 package struct ReshapedVersions {
     private let plan: EquivalenceTerms.Reshaping
     private let successor: StateTable

@@ -1,6 +1,8 @@
-/// The changed rows of a table's large keys since the last snapshot. The next one writes only these, not the whole keys.
+/// Records which rows of a table's large keys have changed since the last snapshot, so that the next snapshot writes
+/// only these rows instead of all rows of the keys.
 ///
-/// A key gets into the journal while snapshots have it as it is. Any other key is marked as changed in its ``KeyTable``.
+/// A key can enter the journal only while the snapshots hold its current state. Any other key is marked as changed in
+/// its ``KeyTable``.
 final class RowJournal {
     /// Rows of one list of the ``StateTable``, with the slot of each one's key.
     typealias Changes = (list: Int, rows: Delta, slots: [Int32])
@@ -13,7 +15,7 @@ final class RowJournal {
     /// Takes those. It is set except when rows come from the disk.
     var copy: ((_ list: Int, Delta) -> Void)?
     private var changes: [Changes] = []
-    /// By list.
+    /// The gathered rows of each list.
     private var gathered: [Gathered?] = []
     /// A bit for each slot that is in it.
     private var slots: [UInt64] = []
@@ -31,7 +33,7 @@ final class RowJournal {
         var weights: [Int64] = []
         var slots: [Int32] = []
 
-        /// Of one batch, and of all together.
+        /// The row limits for a single batch, and for all gathered batches together.
         static var smallRows: Int { 64 }
         static var rowsMax: Int { 1024 }
 

@@ -53,7 +53,7 @@ package final class StateLoader {
                 }
         }
 
-        /// Another file begins.
+        /// Call it when the next file begins.
         func turn() {
             isWhole = isWhole || isWholeHere
             if left == nil, !leftHere.isEmpty { left = Array(repeating: false, count: VNode.count) }

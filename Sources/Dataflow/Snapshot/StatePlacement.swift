@@ -1,4 +1,5 @@
-/// Which worker takes a row of a snapshot back, so that it lies where what comes later will look for it.
+/// Says which worker restores a row of a snapshot. The row must end up on the worker to which later rows with the same
+/// key will be sent.
 package enum StatePlacement: Sendable, Equatable {
     /// The owner of the vnode of these columns, as an exchange by them says; no columns: the owner of the empty key.
     case columns([Int])
@@ -28,7 +29,7 @@ struct RowDistribution {
     }
 
     private var outputs: [OperatorID: Output] = [:]
-    /// For nodes that stand in for those of another graph.
+    /// The outputs of nodes that stand in for nodes of another graph.
     var given: [OperatorID: Output] = [:]
     private(set) var types: [OperatorID: [DataType]] = [:]
 
@@ -152,7 +153,7 @@ package struct StateMove: Sendable, Equatable {
         return ids.allSatisfy { places.place(of: $0).isByVNode }
     }
 
-    /// Of all nodes in topological order.
+    /// `nodes` must be all nodes of the graph, in topological order.
     package init(_ nodes: [GraphNode]) {
         var places = RowDistribution()
         for node in nodes {

@@ -1,8 +1,11 @@
-/// Writes what a worker's tables keep at one barrier, a little at a time, while they go on changing.
+/// Writes the state that a worker's tables had at one barrier into a snapshot, without stopping the worker.
 ///
-/// A key that is about to change is written first (``KeyTable/willChange(_:)``), so that all rows are those of the
-/// barrier. The others come table by table, in runs of neighbouring slots that fit into the CPU's cache. Each run
-/// is sorted into bands of vnodes, so that a reader can pass over those of others. On the worker's thread.
+/// The worker creates this object between two epochs, and then calls ``advance(isBusy:)`` on its own thread until that
+/// returns false. The tables go on changing meanwhile. A key that is about to change is written first
+/// (``KeyTable/willChange(_:)``), so every written row is as it was at the barrier.
+///
+/// The other keys are written table by table, in runs of neighbouring slots that fit into the CPU's cache. Each run is
+/// sorted into bands of vnodes, so that a reader can skip the vnodes of other workers.
 package final class StateSnapshot {
     private let put: (StateBlock) -> Void
     private var parts: [Part] = []

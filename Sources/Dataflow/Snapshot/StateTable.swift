@@ -184,7 +184,7 @@ package struct StateBlock: Sendable {
     /// The vnodes that the rows are of; all, where that was not looked at.
     package var vnodes: ClosedRange<Int>
     package var rows: Delta
-    /// Of a block of that kind, outside of a file.
+    /// The rows on disk, for a block of cold state that is not in a snapshot's file.
     package var cold: ColdVersion?
 
     package init(table: String, kind: Kind, list: Int = 0, vnodes: ClosedRange<Int> = Self.allVNodes, rows: Delta) {

@@ -1,7 +1,7 @@
-/// The way back from a worker's present state to that of a snapshot.
+/// An undo log that takes a worker's tables back to the state that they had in a snapshot.
 ///
-/// With it, a worker of the next generation goes on with the same tables. It reads only its new vnodes from the
-/// snapshot's files. A table that has no way back is read whole.
+/// With it, a worker of the next generation reuses the tables in memory, and reads only its new vnodes from the
+/// snapshot's files. A table that cannot be undone is read from the files as a whole.
 package final class StateUndo {
     /// Tells the snapshot from all others. nil until that is known.
     package var name: String?

@@ -84,7 +84,7 @@ extension Arrangement {
         return (numbers, numbers.map { links[Int($0)].slot })
     }
 
-    /// Some of those rows.
+    /// Returns the added rows with these numbers.
     func added(_ numbers: UnsafeBufferPointer<Int32>) -> Delta {
         withPartners(Delta(columns: rows.gather(numbers), count: numbers.count), numbers)
     }

@@ -1,6 +1,6 @@
 internal import CXXHash
 
-/// Rows indexed by key: what a join keeps of one side. Each key has a chain of rows with weights.
+/// The stored rows of one side of a join, indexed by the join's key. Each key has a chain of rows with their weights.
 final class Arrangement {
     let rows: RowStore
     let encoded = EncodedKeys()
@@ -603,7 +603,7 @@ final class Arrangement {
 
     // MARK: changes and removals
 
-    /// From now on, snapshots write it key by key.
+    /// Ends the tracking of added rows. From now on, snapshots write the arrangement key by key.
     func endGrowth() {
         growth?.writeRest?()
         growth = nil

@@ -70,7 +70,7 @@ struct HeldRows {
     private(set) var all: [Delta] = []
     private var area: BacklogArea = BacklogArea()
     private var room: Int
-    /// For a few short rows.
+    /// Holds batches with a few short rows in encoded form.
     private var encoded: EncodedKeys?
 
     init(isLimited: Bool = true) { room = isLimited ? BacklogArea.bytesMin : .max }

@@ -29,7 +29,7 @@ final class ContentIndex {
     private var places: UnsafeMutablePointer<Bucket>
     private var mask: Int = 15
     private(set) var count: Int = 0
-    /// By row number.
+    /// The hash of each row, by row number.
     private var hashes: StateArray<UInt32> = StateArray()
 
     /// It knows none of the rows yet.

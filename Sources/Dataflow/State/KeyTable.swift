@@ -2,11 +2,14 @@ internal import CMalloc
 internal import CXXHash
 import Glibc
 
-/// A hash table from encoded keys to dense slot numbers: open addressing over raw buffers with linear probing.
+/// A hash table that gives each key a small number, its slot. Operators such as aggregates and joins look up the slots
+/// of a batch's keys, and keep each key's state in arrays that are indexed by slot.
 ///
-/// Slots are reused after removal. Whoever keeps values per slot sizes its arrays by ``slotEnd``. Keys of a fixed
-/// length are stored by slot; others share one arena, which is compacted when more than half of it is unused. The table
-/// knows which keys a snapshot does not have as they are.
+/// Slots are reused after removal, and all slots are below ``slotEnd``, by which the owner sizes its arrays. The table
+/// also tracks which keys have changed since the last snapshot.
+///
+/// It uses open addressing with linear probing over raw buffers. Encoded keys of a fixed length are stored by slot.
+/// Other keys share one arena, which is compacted when more than half of it is unused.
 package final class KeyTable {
     package let encoder: KeyEncoder
     private var unreadColumns: [UnreadColumn] = []

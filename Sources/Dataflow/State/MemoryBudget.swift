@@ -1,9 +1,9 @@
 internal import Synchronization
 
-/// What a node may keep in memory. Views have a part of their own; queries, answers and buffers share the other one, so none of them takes
-/// room from a view.
+/// Divides the memory that a node may use. Views have a part of their own. Queries, answers and buffers share the other
+/// part, so none of them takes memory from a view.
 ///
-/// Where that part is exceeded, whoever holds more than an equal share of it gets no more.
+/// When a part is exceeded, a user that holds more than an equal share of it gets no more.
 package final class MemoryBudget: Sendable {
     package enum Kind: String, Sendable, Hashable, CaseIterable {
         /// The rows that queries read, and what their operators keep.

@@ -1,7 +1,7 @@
 internal import CMalloc
 internal import Glibc
 
-/// The memory of the whole process.
+/// Measures the memory of the whole process, and gives free memory back to the kernel.
 package enum ProcessMemory {
     /// The memory that a worker's heap keeps for its next batches.
     private static let reservedBytes = 48 << 20

@@ -33,7 +33,7 @@ package final class RowIndex {
 
     struct Entry: BitwiseCopyable {
         var prefix: Int64
-        /// In ``values``.
+        /// The entry's row in ``values``.
         var row: Int32
         var slot: Int32
     }

@@ -32,7 +32,7 @@ package final class RowStore {
         var heapDead = 0
         /// No value without a code was ever longer.
         var longest: Int = 0
-        /// From the first row on, until a text gets no code.
+        /// The column's dictionary. It is used from the first row on, until a text gets no code.
         var codes: TextCodes?
         /// The texts that had codes lie at the heap's start. They stay, because many rows may have each.
         var heapShared: Int = 0
@@ -82,7 +82,7 @@ package final class RowStore {
 
         init(bits: Int64) { self.bits = bits }
 
-        /// Of a value that does not fit, it keeps something else.
+        /// Packs a number into 64 bits. The result is meaningless for a number that does not fit.
         @inline(__always)
         init(_ value: Decimal) { bits = Int64(truncatingIfNeeded: value.mantissa) &<< 6 | Int64(value.scale & 0x3F) }
 
@@ -556,7 +556,7 @@ package final class RowStore {
         }
     }
 
-    /// As ``Delta/textBytes(at:)``.
+    /// Measures a row's texts as ``Delta/textBytes(at:)`` does.
     func textBytes(of number: Int32) -> Int { heapColumns.reduce(0) { $0 + columns[$1].place(number).length } }
 
     /// The same in one column of many rows.

@@ -1,6 +1,6 @@
 internal import Synchronization
 
-/// Blocks of ``StateMemory`` for copies that will be made during a pause.
+/// Allocates blocks of ``StateMemory`` ahead of time, for copies that will be made while the workers pause.
 ///
 /// Most of a copy's time goes into getting pages from the kernel, above all in a virtual machine. That can be done
 /// before the pause, a little at a time.

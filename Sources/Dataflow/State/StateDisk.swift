@@ -7,7 +7,7 @@ internal import Synchronization
 /// Operators use them like any other memory. ``giveBack()`` takes their pages out of the process, and the kernel writes
 /// them to the disk when it needs the room. Nothing here outlives the process; that is what snapshots are for.
 package final class StateDisk: Sendable {
-    /// For operators and views.
+    /// The disk for the state of operators and views.
     package static let shared = StateDisk()
     /// For what waits and is seldom read: dead letters, and changes that sinks have not written.
     package static let backlog: StateDisk = StateDisk()
@@ -27,7 +27,7 @@ package final class StateDisk: Sendable {
         var limits: Limits?
         /// The bytes of large blocks that have no file, and of those that have one.
         var (inMemory, onDisk) = (0, 0)
-        /// By address. A file that was closed cannot grow.
+        /// The files, by the address of their mapping. A file that was closed cannot grow.
         var files: [Int: (descriptor: Int32?, bytes: Int)] = [:]
         /// The pages of files that the process had before the first block got one: those of its code, mostly.
         var otherFileBytes = 0

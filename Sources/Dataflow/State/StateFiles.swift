@@ -1,7 +1,8 @@
 internal import Glibc
 internal import Synchronization
 
-/// The descriptors that files of state may keep: a quarter of the process's. Further files are mapped and closed.
+/// Limits the file descriptors that files of state keep open to a quarter of those that the process may have. Further
+/// files are mapped into memory and then closed.
 enum StateFiles {
     private static let count = Atomic<Int>(0)
     private static let closes = BackgroundQueue()

@@ -70,7 +70,7 @@ struct TableLookup {
     /// Whether the table had given no rows when the epoch began.
     var wasEmpty: Bool { node.place == nil ? node.isEmptyTable : node.wasEmpty }
 
-    /// Between two epochs.
+    /// Emits all rows of the table. Call it between two epochs.
     func showAll(_ emit: (Delta) -> Void) { node.operation.tables.first?.showAll { emit(side(of: $0)) } }
 }
 

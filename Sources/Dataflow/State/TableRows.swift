@@ -1,4 +1,5 @@
-/// The rows of a table with a key on one worker. They are those of its upsert operator, so they are kept only once.
+/// Lets queries read the rows of a table with a key on one worker, as of recent epochs. It shares the rows of the
+/// table's ``UpsertOperator``, so they are stored only once.
 ///
 /// Each row is stamped with the epochs in which it came and went. A row that was replaced stays in the operator's store
 /// until no query can ask for it.
@@ -44,7 +45,7 @@ package final class TableRows: ShardRows {
         var epoch: Int64 = 0
         var added: [Int32] = []
         var removed: [Int32] = []
-        /// Of the keys of the removed rows.
+        /// The hashes of the removed rows' keys.
         var hashes: [UInt64] = []
     }
 

@@ -16,11 +16,12 @@ struct TextLocation: BitwiseCopyable {
     var length: Int { Int(size) }
 }
 
-/// The first few different texts of a column, such as states or countries. Each has a code of one byte.
+/// A dictionary encoding for a text column with few distinct values, such as states or countries. Each of the first few
+/// distinct texts gets a code of one byte.
 struct TextCodes: BitwiseCopyable {
     /// By code. Codes that are not in use have the empty text.
     let places: UnsafeMutablePointer<TextLocation>
-    /// By hash, the codes; −1 for none.
+    /// A hash table of the codes, in which −1 marks an empty entry.
     private let table: UnsafeMutablePointer<Int16>
     private var count: Int = 0
 

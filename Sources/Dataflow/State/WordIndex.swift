@@ -1,4 +1,5 @@
-/// The slots of the rows that have each word. It may name more rows, because the query checks each.
+/// An inverted index for full-text search, which lists the slots of the rows that contain each word. It may list too
+/// many rows, because the query checks each row again.
 final class WordIndex {
     private struct Entry {
         let slot: Int32

@@ -1,4 +1,5 @@
-/// What one worker sends to another for an exchange, in order.
+/// A message from one worker to another on behalf of an exchange. Messages must be delivered in the order in which they
+/// were sent.
 package enum ExchangeMessage: Sendable {
     /// Rows for the receiver's vnodes. `edge` is the id of the exchange node.
     case rows(edge: OperatorID, Delta)

@@ -18,7 +18,8 @@ package struct HotKey: Sendable, Codable, Hashable {
     }
 }
 
-/// Looks at a few rows of an exchange, a few times a second. Times are in nanoseconds.
+/// Finds the most frequent key of an exchange (``HotKey``), by sampling a few rows a few times a second. Times are in
+/// nanoseconds.
 final class KeySampler {
     private let key: [Int]
     private let encoder: KeyEncoder
@@ -34,7 +35,7 @@ final class KeySampler {
     /// The rows since the last look.
     private var unseen: Int = 0
     private var random: UInt64 = 0x9E37_79B9_7F4A_7C15
-    /// Of the last whole period.
+    /// The most frequent key of the last complete period.
     private var last: HotKey?
 
     private static let (pause, period): (Int64, Int64) = (200_000_000, 3_000_000_000)

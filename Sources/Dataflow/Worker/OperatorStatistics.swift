@@ -1,4 +1,4 @@
-/// What one operator has done, and what it keeps.
+/// Counts the work that one operator has done, and the size of the state that it keeps.
 package struct OperatorStatistics: Sendable, Codable, Hashable {
     package var id: OperatorID
     package var kind: String
@@ -11,9 +11,9 @@ package struct OperatorStatistics: Sendable, Codable, Hashable {
     package var nanoseconds: Int64
     /// Of a projection that computes several values: the nanoseconds of each column.
     package var parts: [Int64]?
-    /// Of an exchange.
+    /// The most frequent key, if the operator is an exchange.
     package var hot: HotKey?
-    /// Of a source.
+    /// The counts of NULLs, if the operator is a source.
     package var nulls: NullCounts?
     /// Of a sink: the size of the rows that it has got.
     package var bytesIn: Int64?

@@ -1,4 +1,5 @@
-/// A worker's messages for the others, and the barrier that it sends next. Its exchanges share it.
+/// Collects the messages that a worker has for other workers, until the worker's caller drains and delivers them. All
+/// exchanges of the worker share one outbox. It also numbers the barriers of an epoch.
 final class Outbox {
     private var messages: [OutboundMessage] = []
     /// The barriers of an epoch are numbered from 0.

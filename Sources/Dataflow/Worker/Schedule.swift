@@ -1,9 +1,11 @@
-/// The order in which a worker's operators flush, and how far the epoch has got in it.
+/// Decides in which order a worker's operators flush, and tracks how far the current epoch has come.
 ///
-/// Rows pass on as they come. An operator that holds some back flushes in its *stage*, which is the number of exchanges
-/// before it. Operators with no exchange behind them share the last stage. Between two stages, all workers meet at one
-/// barrier. There each names the first stage that it has work for or has sent rows to, and all go on with the least.
-/// So an epoch costs nothing for operators and stages without rows.
+/// Rows pass through the graph as they arrive. An operator that holds rows back flushes in its *stage*, which is the
+/// number of exchanges before it. Operators with no exchange after them share the last stage.
+///
+/// Between two stages, all workers meet at a barrier. There each worker names the first stage for which it has work or
+/// to which it has sent rows, and all continue with the lowest of these stages. So operators and stages without rows
+/// cost nothing in an epoch.
 final class Schedule {
     /// The nodes that have begun the epoch.
     private(set) var active: [Worker.Node] = []

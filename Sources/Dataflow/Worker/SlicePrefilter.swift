@@ -1,9 +1,9 @@
-/// Finds the rows of a ``RowSlice`` in batches.
+/// Selects from a batch the rows that belong to a ``RowSlice``, or the rows that do not.
 package final class SlicePrefilter {
     private struct Term {
         let value: CompiledExpression
         let test: RowSlice.Test
-        /// Only for hashes.
+        /// Set only if the term tests a hash.
         let encoder: KeyEncoder?
     }
 

@@ -1,4 +1,5 @@
-/// The nodes that may have work in an epoch although no row reaches them.
+/// Lists the nodes of a worker's graph that may have work in an epoch although no row reaches them, for example because
+/// the clock or a watermark has moved.
 struct Triggers {
     /// These take part in the next epoch, whatever it brings.
     var due: [Worker.Node] = []

@@ -1,4 +1,4 @@
-/// How to compute a view for some vnodes only, as a worker would that owns just these.
+/// Describes how to compute a view for some vnodes only, as a worker would that owns just these vnodes.
 ///
 /// The last exchanges before the view drop the rows of other vnodes. Operators before these keep all their state.
 package struct VNodeSlice: Hashable, Sendable, Codable {

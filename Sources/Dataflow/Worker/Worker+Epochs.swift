@@ -155,7 +155,7 @@ extension Worker {
         if kept.count > 0 { process(kept, in: node, port: port) }
     }
 
-    /// In nanoseconds.
+    /// The time between two pauses, in nanoseconds.
     private static var pauseInterval: Int64 { 200_000 }
 
     private func process(_ delta: Delta, in node: Node, port: Int) {

@@ -1,7 +1,7 @@
 /// Rows on their way from a running operator to new ones that are built beside it: first all that have passed, and then
 /// the changes of each epoch. See ``ImportPlan``.
 package final class ImportedRows {
-    /// Of the changes that come now.
+    /// The epoch of the changes that are arriving now.
     package var epoch: Int64 = .min
     /// The bytes of the changes that wait.
     package private(set) var backlogBytes: Int = 0

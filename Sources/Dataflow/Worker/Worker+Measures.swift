@@ -29,7 +29,7 @@ package struct NullCounts: Sendable, Codable, Hashable {
 }
 
 extension [Int64] {
-    /// Place by place.
+    /// Adds two lists element by element. The shorter list counts as padded with zeros.
     func adding(_ other: [Int64]) -> [Int64] {
         (0..<Swift.max(count, other.count)).map { ($0 < count ? self[$0] : 0) + ($0 < other.count ? other[$0] : 0) }
     }
@@ -39,9 +39,9 @@ extension [Int64] {
 extension Worker {
     /// What is measured of some kinds of nodes, besides their rows and time.
     final class Meter {
-        /// Of an exchange.
+        /// Set only for an exchange.
         var keys: KeySampler?
-        /// Of a source.
+        /// Set only for a source.
         var nulls: NullCounts?
         /// Of a sink: the size of the rows that it has got.
         var bytesIn: Int64?
@@ -80,7 +80,7 @@ package final class OperatorReaders: Sendable {
 
 /// Shows other threads which operator a worker's thread is in. One batch may keep it there for minutes.
 package final class WorkerActivity: Sendable {
-    /// -1 for none.
+    /// The id of the running operator, or -1 if none runs.
     private let id: Atomic<Int> = Atomic(-1)
     private let since: Atomic<Int64> = Atomic(0)
 

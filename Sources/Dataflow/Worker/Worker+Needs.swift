@@ -7,7 +7,7 @@ extension Worker {
     final class Demand {
         /// For each column; nil if all is read.
         fileprivate var needs: [Need]?
-        /// For the nodes behind it that may get partial rows.
+        /// Holds back the errors of the nodes after this one that may get partial rows.
         fileprivate let errors = Operator.HeldErrors()
         /// So many batches are made whole, because errors tend to come again.
         fileprivate var wholeBatches: Int = 0

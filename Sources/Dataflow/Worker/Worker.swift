@@ -1,9 +1,12 @@
-/// One worker's instance of the dataflow graph: all operators, for the vnodes that it owns. Synchronous and
-/// single-threaded.
+/// One worker's instance of the dataflow graph. It runs all operators, but only for the vnodes (ranges of key hashes)
+/// that it owns, and sends other rows to their owners.
 ///
-/// An epoch consists of ``beginEpoch(watermarks:clock:changed:)``, any number of ``push(_:source:)`` and
-/// ``receive(_:)`` in any order, ``finishSources(watermarks:)`` once, and more messages until ``isEpochComplete``. After each
-/// call the outbox has the messages for other workers, in order. The ``Schedule`` says when operators flush.
+/// A worker is synchronous and single-threaded, and sends nothing itself. Its caller runs an epoch in these steps:
+/// ``beginEpoch(watermarks:clock:changed:)``; any number of ``push(_:source:)`` and ``receive(_:)`` in any order;
+/// ``finishSources(watermarks:)`` once; and further ``receive(_:)`` until ``isEpochComplete``. After each call, the
+/// ``Outbox`` holds the messages for other workers, which the caller must deliver in order.
+///
+/// The ``Schedule`` decides when each operator flushes the rows that it has held back.
 package final class Worker {
     package let index: Int
     package let workerCount: Int
@@ -13,11 +16,11 @@ package final class Worker {
     var split: VNode.Split?
     private(set) lazy var vnodeRows = VNodeCounter()
     var nodes: [OperatorID: Node] = [:]
-    /// In topological order.
+    /// The ids of the nodes, in topological order.
     var order: [OperatorID] = [] { didSet { entries = [] } }
     /// The nodes at which rows have come in, by the last bits of their ids. So a batch needs no dictionary.
     private var entries: ContiguousArray<Node?> = []
-    /// See ``places``.
+    /// Caches ``places``.
     var knownPlaces: RowDistribution?
     var givenPlaces: [OperatorID: RowDistribution.Output] = [:]
     /// The source node of each table.

@@ -1,6 +1,6 @@
 internal import CCrypto
 
-/// Hashes, by libcrypto.
+/// Computes cryptographic hashes with libcrypto.
 enum Digest {
     case md5, sha224, sha256, sha384, sha512
 

@@ -1,11 +1,11 @@
 /// How values of one type are converted to another, and where PostgreSQL does this implicitly.
 package struct Cast: Sendable {
     package enum Context: Int, Sendable, Comparable {
-        /// Anywhere.
+        /// The cast is applied wherever it is needed.
         case implicit
         /// Only when a value is stored in a column.
         case assignment
-        /// Only if the user writes the cast.
+        /// The cast is applied only if the user writes it.
         case explicit
 
         package static func < (first: Context, second: Context) -> Bool { first.rawValue < second.rawValue }

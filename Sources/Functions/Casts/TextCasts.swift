@@ -63,7 +63,7 @@ enum TextCasts {
         }
     }
 
-    /// The same bytes.
+    /// Makes a cast that changes only the type, and keeps the bytes.
     private static func same(_ from: DataType, _ to: DataType) -> ScalarFunction {
         ScalarFunction(Cast.functionName(to: to), [from], to, "The same text.") { arguments, _, _, _ in
             arguments[0].retyped(to)

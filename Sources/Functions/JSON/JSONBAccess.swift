@@ -283,7 +283,7 @@ extension ArgumentRow {
 
     func textArray(_ argument: Int) -> ArrayBytes { array(argument, of: .text) }
 
-    /// One of one dimension.
+    /// Reads an argument that must be an array of texts with at most one dimension.
     func textList(_ argument: Int) throws(RowFailure) -> ArrayBytes {
         let array = textArray(argument)
         if array.hasSeveralDimensions { throw RowFailure(.arraySubscriptError, "wrong number of array subscripts") }

@@ -45,7 +45,7 @@ enum RowKernels {
         }
     }
 
-    /// A condition.
+    /// Makes a function that returns a boolean.
     static func predicate<State>(
         _ name: String, _ arguments: [DataType], isStrict: Bool = true, _ documentation: String,
         state makeState: @escaping @Sendable () -> State,

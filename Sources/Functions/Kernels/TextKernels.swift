@@ -96,7 +96,7 @@ struct TextWriter {
     }
 }
 
-/// Makers of kernels over text; see ``Kernels``.
+/// Builds the kernels of functions over text; see ``Kernels``.
 enum TextKernels {
     typealias Bytes = UnsafeBufferPointer<UInt8>
 

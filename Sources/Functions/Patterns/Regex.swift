@@ -30,7 +30,7 @@ struct RegexCache {
     }
 }
 
-/// One compiled regular expression, of the thread that made it.
+/// A compiled regular expression. Only the thread that compiled it may use it.
 final class Regex {
     /// The thread's cache may forget it meanwhile.
     private let compiled: OpaquePointer

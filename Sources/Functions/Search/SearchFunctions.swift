@@ -1,6 +1,6 @@
 /// Full-text search. Documents and queries are texts in plans, so only the binder can choose among these functions.
 package enum SearchFunctions {
-    /// Begins their keys.
+    /// The keys of these functions begin with this prefix.
     package static let prefix: String = "search_"
 
     package static let all: [ScalarFunction] = documents + queries + matching

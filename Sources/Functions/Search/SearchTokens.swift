@@ -87,7 +87,7 @@ struct SearchTokens {
         return add(middle..<last)
     }
 
-    /// Also a version, such as 1.2.3.
+    /// Scans a number, or a version such as 1.2.3.
     private mutating func number(at start: Int) -> Int? {
         let first: Int = has("+-", start) ? start + 1 : start
         guard isDigit(first) else { return nil }

@@ -56,7 +56,7 @@ struct TemplateFields {
         Calendar.date(days: julianDay - 2_440_588)
     }
 
-    /// 0 is Sunday.
+    /// Returns the day of the week, where 0 is Sunday.
     static func weekday(julianDay: Int) -> Int {
         let rest = (julianDay + 1) % 7
         return rest < 0 ? rest + 7 : rest

@@ -103,7 +103,7 @@ enum TemplateFunctions {
         },
     ]
 
-    /// C's `%g`.
+    /// Formats a number as C's `%g` does.
     private static func general(_ value: Double) -> String { String(decoding: printed("%g", value), as: UTF8.self) }
 
     // MARK: times

@@ -48,7 +48,7 @@ enum TimeFormatter {
         }
     }
 
-    /// C's `%0*d`.
+    /// Formats a number as C's `%0*d` does.
     private static func padded(_ value: Int, _ width: Int) -> [UInt8] {
         var digits = Array(String(value.magnitude).utf8)
         let missing = max(width - digits.count - (value < 0 ? 1 : 0), 0)

@@ -7,7 +7,7 @@ struct TimeReader {
         var minute = 0
         var second = 0
         var secondOfDay = 0
-        /// 1 is Sunday.
+        /// The day of the week, where 1 is Sunday.
         var weekday = 0
         var day = 0
         var dayOfYear = 0

@@ -283,7 +283,7 @@ package enum TimeFields {
         }
     }
 
-    /// 0 is Sunday.
+    /// Returns the day of the week, where 0 is Sunday.
     static func weekday(_ days: Int) -> Int { ((days % 7) + 11) % 7 }
 
     static func isoWeek(_ days: Int) -> (year: Int, week: Int) {

@@ -127,7 +127,7 @@ enum TimeMakers {
         return whole + Int64(rest)
     }
 
-    /// C's `%02g`.
+    /// Formats a number as C's `%02g` does.
     private static func general(_ value: Double) -> String {
         if !value.isFinite { return value.isNaN ? "NaN" : value < 0 ? "-Infinity" : "Infinity" }
         return formatted(value)

@@ -10,7 +10,7 @@ final class AddedColumnsParser: RecordParser {
     private var needs: [Need]
     /// The added columns that somebody reads.
     private var wanted: [Int]
-    /// By the added columns that each one reads.
+    /// The parsers, by the added columns that each one reads.
     private var parsers: [[Int]: any RecordParser] = [:]
     private var unread: [Int: UnreadColumn] = [:]
     private var appendTime: Int64 = 0

@@ -1,6 +1,8 @@
-/// What stands in the log in the place of an erased record: a key of marks, and no value.
+/// Makes the placeholder that replaces an erased record in the log. The placeholder has no value, and its key consists
+/// of markers.
 ///
-/// It keeps the record's origin and event time. Without them, later records that were late could count.
+/// The markers keep the record's origin and event time. Without them, a replay could accept later records that were
+/// refused as late.
 package enum ErasedRecord {
     /// The key that takes the place of a record of these tables.
     package static func key(replacing key: [UInt8]?, _ value: [UInt8]?, appendTime: Int64, tables: [TableSchema])

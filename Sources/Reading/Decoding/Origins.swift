@@ -41,7 +41,7 @@ package struct Origins: Hashable, Sendable {
     private var current: Entry = Entry(.unnamed)
     /// Whether records without a mark are of that origin, too.
     private var isRun: Bool = true
-    /// In the order of their ids.
+    /// The entries, in the order of their ids.
     private var entries: [Entry] = []
     private var hasAnnounced: Bool = false
     private var floor: Int64 = .min

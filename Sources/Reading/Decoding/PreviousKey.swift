@@ -1,6 +1,7 @@
-/// The key of a record whose row had another primary key before. Tables ignore it. An erasure follows it.
+/// The log key of a record whose row had another primary key before. Tables ignore this key, but an erasure uses it to
+/// find the row's earlier records.
 ///
-/// It is `0xFF`, `K`, and a hash of the former key, in eight bytes with the lowest first.
+/// It consists of `0xFF`, `K`, and a hash of the previous primary key in eight bytes, little-endian.
 package enum PreviousKey {
     private static let prefix: [UInt8] = [0xFF, UInt8(ascii: "K")]
 

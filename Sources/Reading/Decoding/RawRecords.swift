@@ -9,7 +9,7 @@ package struct RawRecords {
     package var places: UnsafePointer<Int32>?
     package var count: Int
     package var firstOffset: Int64
-    /// In microseconds since 1970. All records share it.
+    /// The append time, in microseconds since 1970. All records share it.
     package var appendTime: Int64
 
     package init(

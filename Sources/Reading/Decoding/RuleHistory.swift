@@ -1,4 +1,5 @@
-/// What a ``SourceDecoder`` keeps for a table that has ``TableSchema/timeRules``.
+/// Tracks which rule for event times applies to the records that a ``SourceDecoder`` is reading. Only a table whose
+/// rules have changed over time (``TableSchema/timeRules``) needs it.
 final class RuleHistory {
     let rules: PartitionTimeRules
     /// The rule of the batch that is being judged.

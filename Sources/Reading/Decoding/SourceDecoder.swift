@@ -1,10 +1,12 @@
-/// Decodes and judges the records of one partition for one table. The result for a record depends only on the records
-/// before it.
+/// Turns the records of one partition into rows of one table, and turns the records that it refuses into dead letters.
+/// The result for a record depends only on that record and those before it, so a replay gives the same rows.
 ///
-/// Each record is judged once, in this order. Is it small enough (``TableSchema/recordBytesMax``)? Do all declared columns decode?
-/// Is its event time within the allowed skew of its append time? Is it within the allowed lateness of the highest event
-/// time accepted before (``Origins``)? Only accepted records raise that highest time. Refused records become dead
-/// letters. Tombstones are never too early or late, and upsert tables accept late records.
+/// Each record is checked once, in this order. It must be small enough (``TableSchema/recordBytesMax``). All declared
+/// columns must decode. Its event time must be within the allowed skew of its append time. Its event time must also be
+/// within the allowed lateness of the highest event time that was accepted before (``Origins``).
+///
+/// Only accepted records raise that highest time. Tombstones are never too early or too late, and upsert tables accept
+/// late records.
 package final class SourceDecoder {
     package internal(set) var schema: TableSchema
     package let partition: Int

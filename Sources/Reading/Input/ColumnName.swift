@@ -1,4 +1,4 @@
-/// Makes column names for statements.
+/// Turns the titles and field names of a file into column names that SQL statements can use.
 package enum ColumnName {
     /// The longest name that a statement may have.
     static let bytesMax: Int = DerivedName.bytesMax

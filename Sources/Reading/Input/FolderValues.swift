@@ -2,7 +2,7 @@
 struct FolderValue: Hashable, Sendable, Codable {
     let column: Int
     let name: String
-    /// nil is NULL.
+    /// The value's text, or nil for NULL.
     let text: String?
 }
 
@@ -37,7 +37,7 @@ extension RecordFormat {
 }
 
 extension InputLayout {
-    /// Those of the header of CSV, or else of its first record.
+    /// Returns the fields of the CSV's header, or else those of its first record.
     fileprivate func firstFields(of sample: UnsafeRawBufferPointer) -> [String] {
         let reader: CSVReader = CSVReader(self)
         var (position, count): (Int, Int) = (0, 0)

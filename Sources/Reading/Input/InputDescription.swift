@@ -1,7 +1,8 @@
-/// What the first text of a file shows: a table for it, and how it would be read.
+/// Describes a file from a sample of its beginning. It proposes a table for the file, and says how the file would be
+/// read.
 package struct InputDescription: Sendable {
     package struct Column: Sendable {
-        /// As a statement writes it, with quotes if needed.
+        /// The name as a statement writes it, with quotes if needed.
         package var name: String
         package var type: DataType
         /// Why it has this type, if that may surprise a reader.

@@ -3,7 +3,7 @@
 /// The table's ``RecordFormat`` finds it before the first record is appended. It is stored with the positions in files.
 package struct InputLayout: Hashable, Sendable, Codable {
     package enum Shape: String, Hashable, Sendable, Codable {
-        /// One record a line.
+        /// Each line is one record.
         case lines
         /// Fields between delimiters; a quoted field may contain line ends.
         case fields
@@ -34,7 +34,7 @@ package struct InputLayout: Hashable, Sendable, Codable {
 
     /// How a record is changed before it is appended.
     enum Form: String, Hashable, Sendable, Codable {
-        /// Not changed: files by the first rules.
+        /// The record is not changed. Files are read this way under the first reading rules.
         case asIs
         /// Pushes by the first rules: trailing blanks are removed, and a JSON object with `"_deleted": true` is a
         /// deletion.
@@ -51,7 +51,7 @@ package struct InputLayout: Hashable, Sendable, Codable {
     var form: Form
     package var lineEnd: UInt8 = 0x0A
     package var delimiter: UInt8 = 0x2C
-    /// 0 for none.
+    /// The quote character, or 0 if there is none.
     package var quote: UInt8 = 0x22
     /// In a quoted field, it stands before a quote or before itself. nil for none.
     var escape: UInt8?
@@ -73,7 +73,7 @@ package struct InputLayout: Hashable, Sendable, Codable {
     /// Whether some number proves that the point is the decimal mark. Then commas separate thousands.
     var hasProvenPoint: Bool?
     var dateOrder: DateOrder?
-    /// In the order of their columns. nil for none.
+    /// The values from folder names, in the order of their columns. nil if there are none.
     var folderValues: [FolderValue]?
     /// Why no record can be read, if so.
     package var refusal: String?
@@ -112,7 +112,7 @@ package struct InputLayout: Hashable, Sendable, Codable {
         return InputLayout(.lines, hasMarks ? .marked : .object)
     }
 
-    /// Names for a note.
+    /// Lists names for a note to the user.
     static func list(_ names: [String]) -> String {
         let shown = names.prefix(20).map { "\"\($0.prefix(100))\"" }
         let more = names.count - shown.count

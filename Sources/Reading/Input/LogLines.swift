@@ -1,4 +1,4 @@
-/// Knows the lines of a program's log by how they begin.
+/// Recognizes the lines of a program's log file by how they begin.
 enum LogLines {
     private typealias Line = Slice<UnsafeRawBufferPointer>
 

@@ -5,7 +5,7 @@ enum Numerals {
         case plain([UInt8])
         /// The number may mean 1234 or 1.234.
         case ambiguous
-        /// Not a number of this kind.
+        /// The text is not a number of this kind.
         case other
     }
 

@@ -1,6 +1,7 @@
 internal import Glibc
 
-/// Finds where the records of a text begin and end. It knows lines, and formats extend it.
+/// Finds where the records of a text begin and end. By itself it splits the text into lines, and formats extend it with
+/// their own rules.
 package struct RecordCutter: Sendable {
     let lineEnd: UInt8
     /// A longer record means that a quote or a bracket was not closed, so it is cut at a line end.

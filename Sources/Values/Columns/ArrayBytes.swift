@@ -17,7 +17,7 @@ package struct ArrayBytes {
     package let element: DataType
     /// Elements, in all dimensions together.
     package let count: Int
-    /// 0 of an empty array.
+    /// The number of dimensions, which is 0 for an empty array.
     package let dimensionCount: Int
     /// nil of one dimension that begins at 1.
     private let lengths: UnsafeRawPointer?
@@ -33,7 +33,7 @@ package struct ArrayBytes {
     private static let shapeFlag: UInt32 = 1 << 29
     private static let startsFlag: UInt32 = 1 << 28
 
-    /// PostgreSQL's bound.
+    /// PostgreSQL has the same limit.
     package static let dimensionsMax = 6
 
     package init(_ bytes: UnsafeRawBufferPointer, element: DataType) {

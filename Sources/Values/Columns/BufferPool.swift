@@ -1,7 +1,7 @@
-/// The small buffers that a worker's operators have filled, and their arrays of columns. Each is used again once nobody
-/// else holds it.
+/// Recycles the small buffers that a worker's operators fill, and their arrays of columns, so that small batches need
+/// no allocation. A buffer is reused once nothing else holds it.
 ///
-/// The operators share them, so they stay in the CPU's cache.
+/// All operators of a worker share one pool, so the buffers stay in the CPU's cache.
 package final class BufferPool {
     static var bytesMax: Int { 1024 }
 
@@ -132,7 +132,7 @@ extension Column {
         return LargeBuffers.withSmall { $0.list(count, make) } ?? (0..<count).map(make)
     }
 
-    /// As the only column of a batch.
+    /// A list with only this column, for a batch.
     package var alone: [Column] { Column.list(1, rows: count) { _ in self } }
 }
 

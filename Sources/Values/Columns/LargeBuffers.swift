@@ -1,7 +1,7 @@
 import Glibc
 
-/// Counts the large columns that a query or a view makes while it works on a batch. No operator keeps them yet, but a batch of
-/// long texts can take gigabytes.
+/// Counts the memory of the large columns that a query or a view creates while it works on a batch. They are not part
+/// of any operator's state yet, but a batch of long texts can take gigabytes.
 package final class LargeBuffers {
     /// Smaller buffers are not counted.
     static var bytesMin: Int { 4 << 20 }

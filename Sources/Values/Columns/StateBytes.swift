@@ -1,4 +1,5 @@
-/// State as bytes, little-endian. The same calls write it and read it, so that one description serves both ways.
+/// Writes an operator's state as little-endian bytes, and reads it back. The same calls do both, so each kind of state
+/// describes its layout only once.
 package struct StateBytes {
     /// What is written to, and its memory.
     private var buffer: ColumnBuffer?

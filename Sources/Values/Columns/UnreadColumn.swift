@@ -1,4 +1,4 @@
-/// NULLs that stand in for a column that nobody reads. All batches share them.
+/// Supplies NULLs in place of a column that no operator reads. All batches share these NULLs.
 package struct UnreadColumn {
     private var nulls: Column
 

@@ -1,7 +1,7 @@
-/// A batch of rows in columns. Each row has a signed weight, so this is a Z-set.
+/// A batch of changes to a relation, stored by column. All operators take and emit such batches.
 ///
-/// A weight of +n inserts the row n times, and −n removes it n times. A row may occur several times. Only the sum
-/// counts. All columns have `count` rows.
+/// Each row has a signed weight, which makes the batch a Z-set: a weight of +n inserts the row n times, and −n removes
+/// it n times. A row may occur several times, and only the sum of its weights counts. All columns have `count` rows.
 package struct Delta: Sendable {
     package var columns: [Column]
     /// A `bigint` column with `count` rows and without NULLs. nil means that all weights are +1.

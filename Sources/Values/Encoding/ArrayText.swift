@@ -1,6 +1,6 @@
 /// The text of arrays: `{1,NULL,"a b"}`, `{{1,2},{3,4}}`, `[0:1]={a,b}`.
 package enum ArrayText {
-    /// `[0:1][1:3]`.
+    /// Returns the array's bounds as text, such as `[0:1][1:3]`.
     package static func bounds(of array: ArrayBytes) -> [UInt8] {
         array.shape.flatMap { "[\($0.lowerBound):\($0.upperBound - 1)]".utf8 }
     }

@@ -5,7 +5,7 @@ import Glibc
 /// A style holds for one thread, while ``apply(_:)`` runs. So it reaches values inside arrays, ranges and JSON, and all
 /// other code reads and prints in the standard style, as the log needs.
 package final class TextStyle: Hashable, Sendable {
-    /// nil for UTC.
+    /// The time zone, or nil for UTC.
     package let zone: TimeZone?
     /// Below 1, floating-point numbers are rounded to 15 digits, or 6 for `real`, plus these.
     package let extraFloatDigits: Int
@@ -91,7 +91,7 @@ package final class TextStyle: Hashable, Sendable {
         return true
     }
 
-    /// `P1Y2M3DT4H5M6.7S`.
+    /// Appends an interval in the form of ISO 8601, such as `P1Y2M3DT4H5M6.7S`.
     private static func append(iso value: Interval, to text: inout [UInt8]) {
         func part(_ number: Int64, _ unit: Unicode.Scalar) {
             guard number != 0 else { return }

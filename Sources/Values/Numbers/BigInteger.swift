@@ -250,7 +250,7 @@ package struct BigInteger: Equatable {
         return isNegative != divisor.isNegative ? -quotient : quotient
     }
 
-    /// −1, 0 or 1.
+    /// Returns −1, 0 or 1 if `a` is less than, equal to or greater than `b`.
     package static func order(_ a: BigInteger, _ b: BigInteger) -> Int {
         if a.isNegative != b.isNegative { return a.isNegative ? -1 : 1 }
         return a.isNegative ? compare(b.limbs, a.limbs) : compare(a.limbs, b.limbs)

@@ -1,8 +1,9 @@
 import Glibc
 
-/// The wide numbers that a thread has made and that no column owns yet.
+/// Holds the wide numbers (see ``Decimal``) that a thread has computed and that no column owns yet.
 ///
-/// Call functions that may make some within ``scoped(_:)``. What is needed afterwards must be in a column by then.
+/// Call any function that may compute such numbers within ``scoped(_:)``. A number that is needed afterwards must be
+/// stored in a column before that call returns.
 package enum DecimalScratch {
     private final class Blocks {
         var list: [UnsafeMutableRawPointer] = []

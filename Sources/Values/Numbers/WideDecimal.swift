@@ -57,7 +57,7 @@ package struct WideDecimal {
         return WideDecimal(kept, scale: max(newScale, 0))
     }
 
-    /// Without trailing zeros after the point.
+    /// The same number without trailing zeros after the point.
     package var normalized: WideDecimal {
         if digits.isZero { return WideDecimal(digits, scale: 0) }
         var result = self

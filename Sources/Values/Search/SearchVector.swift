@@ -2,7 +2,7 @@
 package struct SearchVector: Sendable {
     package struct Position: Sendable {
         package var number: Int
-        /// From 0 for D to 3 for A.
+        /// The weight, from 0 for D to 3 for A.
         package var weight: Int
 
         package init(_ number: Int, weight: Int = 0) { (self.number, self.weight) = (min(number, Self.last), weight) }

@@ -45,7 +45,7 @@ package enum DateValue {
     package static let negativeInfinity = Int32.min
     /// 4714-11-24 BC, day 0 of the Julian calendar.
     package static let earliest = Int32(Calendar.days(year: -4713, month: 11, day: 24))
-    /// 5874897-12-31.
+    /// The last date that PostgreSQL has, 5874897-12-31.
     package static let latest: Int32 = 2_145_042_905
 
     @inline(__always)

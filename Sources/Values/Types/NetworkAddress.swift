@@ -3,7 +3,7 @@ internal import Glibc
 /// An `inet` or a `cidr`: an address of IPv4 or IPv6, and how many of its first bits name the network.
 package struct NetworkAddress: Equatable {
     package var bits: UInt128 = 0
-    /// 32 or 128.
+    /// The number of bits in the address: 32 for IPv4, and 128 for IPv6.
     package private(set) var width: Int
     package var length: Int
 

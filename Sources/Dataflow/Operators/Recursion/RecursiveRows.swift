@@ -1,5 +1,6 @@
-/// The rows of a recursion. Each has a level as a last bigint, and follows only from rows of lower levels. So the rows of
-/// a cycle cannot keep each other alive.
+/// Stores the rows of a `WITH RECURSIVE`. Each row has a level in an extra `bigint` column at its end, and is derived
+/// only from rows of lower levels. So rows that form a cycle cannot keep each other alive after their origin is
+/// retracted.
 protocol RecursiveRows: AnyObject {
     /// Takes rows with the levels of those that they follow from. That is 0 for the first rows.
     func derive(_ rows: Delta)

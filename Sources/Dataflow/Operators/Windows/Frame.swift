@@ -1,4 +1,5 @@
-/// The frame of a window function: which rows it has for a row, and whose frames have a row.
+/// The frame of a window function. It finds the rows in a given row's frame, and also the rows whose frames contain a
+/// given row.
 struct Frame {
     typealias Entry = WindowPartition.Entry
 
@@ -6,15 +7,15 @@ struct Frame {
     private let start: Edge
     private let end: Edge
 
-    /// One end of it.
+    /// The start or the end of a frame.
     private struct Edge {
         let bound: WindowFrame.Bound
         let isStart: Bool
         /// The rows or groups from the current one to it. For RANGE, only the sign counts.
         let distance: Int
-        /// For RANGE with an offset.
+        /// Set only for a `RANGE` frame with an offset.
         var offset: RangeEdge?
-        /// That offset, as a difference of places.
+        /// The same offset, as a difference between the places of rows.
         var step: Int64?
         /// It replaces `step` if the offset has days of a time zone.
         var days: ZonedDays?
@@ -88,7 +89,7 @@ struct Frame {
         fileprivate var start: Int
         fileprivate var end: Int
 
-        /// To find the frames of the rows from this position on.
+        /// Prepares to find the frames of the rows from this position on.
         init(_ position: Int) {
             start = position
             end = position
@@ -179,7 +180,7 @@ struct Frame {
     }
 }
 
-/// One end of RANGE frames with an offset.
+/// The start or the end of a `RANGE` frame with an offset.
 private struct RangeEdge {
     private let offset: Datum
     private let key: SortKey

@@ -9,7 +9,7 @@ final class FrameAggregate: WindowCall {
         let slot: Int32
         /// The positions of its rows.
         var rows: Range<Int>
-        /// Of its next steps. Each result ends a round.
+        /// The round that its next steps belong to. Each result ends a round.
         var round: Int32 = 0
     }
 
@@ -29,7 +29,7 @@ final class FrameAggregate: WindowCall {
     private var current: Accumulator?
     /// By ``RowLists/Child/id``: the slot with that node's rows, as it was with this stamp.
     private var partials = StateArray<(stamp: UInt64, slot: Int32)>()
-    /// By key.
+    /// The accumulators that are kept, by key.
     private var kept: [Int32: Accumulator] = [:]
     private var steps: [Step] = []
     /// The results that are wanted, and the one of each row that was asked for. Equal frames share one.
@@ -45,7 +45,7 @@ final class FrameAggregate: WindowCall {
     private var finished: [Column] = []
     private var errors: [RowError] = []
     private var finishedCount: Int = 0
-    /// Of the texts among them, and whether these were too many.
+    /// The size of the texts among the finished results, and whether that size was too large.
     private var finishedBytes: Int = 0
     private var isRefused: Bool = false
 

@@ -1,4 +1,5 @@
-/// `min`, `max`, `bool_and` and `bool_or` over the frame of each row: the argument of its best row.
+/// Computes `min`, `max`, `bool_and` and `bool_or` over the frame of each row. The result is the argument of the
+/// frame's best row.
 final class FrameExtreme: ValueCall {
     private let frame: Frame
     private let input: FrameInput

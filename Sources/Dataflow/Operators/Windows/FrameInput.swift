@@ -1,4 +1,5 @@
-/// What an aggregate over frames reads of a row. It tells which changes leave other rows' results as they are.
+/// Reads the values that a windowed aggregate uses from a row. It also recognizes changes that cannot alter the results
+/// of other rows, so that those results need not be computed again.
 struct FrameInput {
     private let store: RowStore
     private let arguments: [Int]

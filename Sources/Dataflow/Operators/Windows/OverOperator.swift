@@ -1,4 +1,5 @@
-/// Window functions. Changes wait for the barrier. Then only the rows that they reach are computed: see ``WindowResults``.
+/// Computes window functions (`OVER`). Changes wait for the barrier. The operator then computes results only for the
+/// rows that these changes can affect; see ``WindowResults``.
 final class OverOperator: Operator {
     /// A row that has come or gone. Its entry's value is the weight.
     private struct Arrival {
@@ -13,7 +14,7 @@ final class OverOperator: Operator {
     private let encoded = EncodedKeys()
     private let partition: WindowPartition
     private let results: WindowResults
-    /// By key: the last of `arrivals`.
+    /// For each key, the index of its last entry in `arrivals`.
     private var lastArrivals = StateArray<Int32>()
     private var arrivals: [Arrival] = []
     private var touched: [Int32] = []
@@ -60,7 +61,7 @@ final class OverOperator: Operator {
 
     override func abandonEpoch() { applyArrivals(telling: false) { _ in } }
 
-    /// Without results, which nobody would see.
+    /// Takes rows back without computing results, because nothing would read them.
     override func takeBack(_ rows: Delta) {
         process(rows, port: 0) { _ in }
         applyArrivals(telling: false) { _ in }
@@ -181,7 +182,7 @@ final class OverOperator: Operator {
         rows.freeRows()
     }
 
-    /// For a column of the key: all rows, or none.
+    /// Counts the partition's expired rows by a column of its key. Either all rows have expired, or none.
     private func expiredCount(by column: Int, through limit: Int64) -> Int {
         let time: Int64 = rows.store.timestamp(column: column, row: partition.rows.row(at: 0))
         if time > limit { pace.keep(time) }

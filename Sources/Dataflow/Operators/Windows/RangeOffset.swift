@@ -1,4 +1,4 @@
-/// Distances between values of a sort key.
+/// Tests whether a value of a sort key lies within a given distance of another, for frames such as `RANGE 5 PRECEDING`.
 enum RangeOffset {
     /// Whether `a[i] <= b[j] ± offset` (`isUpper`), or `>=`. A sum beyond the type's range is beyond all its values.
     static func isInside(

@@ -1,5 +1,6 @@
-/// One call of a window function. It is asked for rows of many partitions, and then gives all their results at once.
-/// It notes row numbers, so a partition may change in between. Subclasses override what they need.
+/// The base class for one call of a window function. The operator first asks for the results of rows in many
+/// partitions, and then collects all these results at once. A call remembers rows by their numbers, so a partition may
+/// change in between. Subclasses override what they need.
 class WindowCall {
     typealias Change = WindowPartition.Change
     typealias Entry = WindowPartition.Entry
@@ -159,7 +160,7 @@ private final class ShareCall: WindowCall {
 /// A function whose result is a column of another row.
 class ValueCall: WindowCall {
     private let column: Int
-    /// For each result, that row, or one of the marks below.
+    /// For each result, the row whose value it takes, or one of the markers below.
     var picks: [Int32] = []
 
     static var null: Int32 { -1 }
@@ -198,13 +199,13 @@ class ValueCall: WindowCall {
     }
 }
 
-/// `lag` and `lead`.
+/// Computes `lag` and `lead`.
 private final class NeighbourCall: ValueCall {
     /// How far any row has looked back, and ahead.
     private var before: Int = 0
     private var after: Int = 0
 
-    /// From a row to the one whose value it takes.
+    /// Returns the distance from a row to the row whose value it takes.
     private func distance(of row: Int32) -> Int? {
         let given: Int64? = spec.arguments.count > 1 ? partition.store.integer(column: spec.arguments[1], row: row) : 1
         return given.map { min(max(Int($0), -Frame.unbounded), Frame.unbounded) * (spec.function == .lag ? -1 : 1) }

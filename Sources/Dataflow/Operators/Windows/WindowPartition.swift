@@ -16,7 +16,7 @@ final class WindowPartition {
     /// Of all keys. Each copy of a row is an entry.
     let ordered: OrderedRows
     let store: RowStore
-    /// Of all keys: one row of each group of peers.
+    /// For each key, a list with one row of each group of peers.
     let groupLists = RowLists()
     private let orderBy: [SortKey]
     /// Whether entries with the same place are peers, unless that is the least or the greatest one.

@@ -1,4 +1,5 @@
-/// Computes the rows that changes of partitions reach, as they were and as they are, and gives what differs.
+/// Finds out how changes to a partition alter the results of window functions. It computes the affected rows before and
+/// after the changes, and emits the difference.
 final class WindowResults {
     let calls: [WindowCall]
     private let partition: WindowPartition

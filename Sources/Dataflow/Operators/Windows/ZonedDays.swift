@@ -1,4 +1,5 @@
-/// The offset of a RANGE frame that has days of a time zone, and no months. It computes with the places of rows.
+/// The offset of a `RANGE` frame that counts days in a time zone, and no months. Such a day does not always have 24
+/// hours. The type computes with the rows' places, which are their times as 64-bit numbers.
 final class ZonedDays {
     /// The offset as a difference of places, if each day had 24 hours.
     let step: Int64

@@ -1,6 +1,7 @@
 internal import CXXHash
 
-/// `MATCH_RECOGNIZE`. A key's state is its rows from the first one at which a match may still begin.
+/// Implements `MATCH_RECOGNIZE`. The state of a key consists of its rows, from the first row at which a match may still
+/// begin.
 ///
 /// The searches of all keys of a call go side by side, so that each condition is computed over whole columns.
 // SAFETY: its operator makes it, and only that one's thread uses it.

@@ -12,7 +12,7 @@ final class PatternRows {
 
     enum Verdict {
         case yes, no, unknown
-        /// With its place in ``PatternRows/reasons``.
+        /// The value is the index of the failure in ``PatternRows/reasons``.
         case failed(Int32)
     }
 
@@ -20,7 +20,7 @@ final class PatternRows {
     private(set) var times: [Int64] = []
     /// They have one more row at the end, with NULLs.
     private(set) var columns: [Column] = []
-    /// For each variable and row.
+    /// A verdict for each variable and row.
     var verdicts: [Verdict] = []
     var reasons: [RowFailure] = []
     /// Whether some verdicts depend on the match.

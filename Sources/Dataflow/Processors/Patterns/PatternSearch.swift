@@ -28,7 +28,7 @@ final class PatternSearch {
     /// Of the last matched row, once ``run(_:budget:)`` has asked for it.
     var verdict: PatternRows.Verdict?
 
-    /// For one attempt.
+    /// These limits apply to one attempt at a match.
     private static let rowsMax: Int = 10_000
     private static let triesMax: Int = 1_000_000
     /// The end of a query's rows.

@@ -1,4 +1,5 @@
-/// Notes which rows some reads mean for many matches, and then gives all their values at once.
+/// Computes the values that the expressions of `MATCH_RECOGNIZE` read from matches. It first notes which rows each
+/// match refers to, and then produces the values for all matches at once, as columns.
 final class PatternValues {
     private final class Part {
         /// nil unless it reads one row.
@@ -6,7 +7,7 @@ final class PatternValues {
         var state: AggregateState?
         let read: RowPattern.Read
         var rows: [Int32] = []
-        /// Of an aggregate: the match of each row.
+        /// For an aggregate, the match that each row belongs to.
         var slots: [Int32] = []
         var numbers: [Int64] = []
 

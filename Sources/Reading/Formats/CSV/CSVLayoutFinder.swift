@@ -1,4 +1,4 @@
-/// Finds the layout of CSV from the beginning of its text.
+/// Works out the ``InputLayout`` of a CSV file or request from the beginning of its text.
 struct CSVLayoutFinder {
     private let schema: TableSchema
     private let options: ReadingOptions

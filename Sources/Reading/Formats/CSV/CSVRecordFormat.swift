@@ -1,4 +1,4 @@
-/// Comma-separated values, as in RFC 4180 and as people write them.
+/// The CSV format of records: comma-separated values as in RFC 4180, and in the variants that people write.
 package struct CSVRecordFormat: LogForm {
     package init() {}
 

@@ -1,5 +1,5 @@
-/// Reads by the first rules: a record is one line of comma-separated values with quotes as in RFC 4180, in the order of
-/// the columns. An empty field without quotes is NULL.
+/// Parses CSV for tables that use the first version of the reading rules. A record is one line of comma-separated
+/// values in the order of the columns, with quotes as in RFC 4180. An empty field without quotes is NULL.
 final class FirstCSVParser: RecordParser {
     private let columns: [ColumnSchema]
     private let primaryKey: [Int]

@@ -1,4 +1,4 @@
-/// Describes CSV.
+/// Proposes a table for a file of CSV.
 extension InputDescription {
     mutating func readFields(_ text: UnsafeRawBufferPointer, _ isWhole: Bool) -> Bool {
         schema.format = .csv

@@ -1,11 +1,11 @@
-/// A line of CSV in the log has the columns of its table's first version. A version with other columns writes ``mark``
-/// and a JSON object instead. So each version can read the records of all others.
+/// Lets all versions of a table read each other's CSV records. A line of CSV in the log has the columns of the table's
+/// first version. A version with other columns writes ``mark`` and a JSON object instead of a line.
 final class NamedFields {
     /// No text begins with it.
     static let mark: UInt8 = 0xFE
 
     private let splitter: CSVReader = CSVReader(CSVRecordFormat.layout([], [:]))
-    /// For each field of a line. nil for one that no column reads.
+    /// The column of each field of a line, or nil for a field that no column reads.
     private let columns: [ColumnSchema?]
 
     init(_ names: [String], of table: TableSchema) {

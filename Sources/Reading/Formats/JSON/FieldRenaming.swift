@@ -1,4 +1,4 @@
-/// Gives the fields of records the names that a table's former version knows.
+/// Renames the fields of JSON records from a table's present column names to the names that its previous version knows.
 package struct FieldRenaming: Sendable {
     /// As they stand between quotes: the present names, and the former ones.
     private var names: [[UInt8]: [UInt8]] = [:]

@@ -1,4 +1,4 @@
-/// Describes JSON.
+/// Proposes a table for a file of JSON.
 extension InputDescription {
     mutating func readObjects(_ text: UnsafeRawBufferPointer, _ isWhole: Bool) -> Bool {
         guard let layout = JSONLayoutFinder(text, isWhole: isWhole, for: schema).objects() else { return false }

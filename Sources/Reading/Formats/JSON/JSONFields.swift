@@ -6,7 +6,7 @@ package struct JSONFields {
         package var value: UnsafeRawBufferPointer
     }
 
-    /// In the order of the text that was read last.
+    /// The fields of the object that was read last, in the order of its text.
     package private(set) var fields: [Field] = []
     private var text = UnsafeRawBufferPointer(start: nil, count: 0)
     private var position = 0

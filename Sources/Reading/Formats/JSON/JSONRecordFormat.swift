@@ -1,4 +1,4 @@
-/// One JSON object for each row.
+/// The JSON format of records, in which each row is one JSON object.
 package struct JSONRecordFormat: LogForm {
     package init() {}
 

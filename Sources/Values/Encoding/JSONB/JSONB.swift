@@ -36,7 +36,7 @@ package struct JSONB {
         static let object: UInt8 = 6
     }
 
-    /// Exactly one node.
+    /// The bytes of exactly one node.
     package let bytes: Bytes
 
     package init(_ bytes: Bytes) {
