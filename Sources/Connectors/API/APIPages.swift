@@ -113,7 +113,7 @@ struct APIPages: Sendable {
         }
     }
 
-    /// From `Link: <address>; rel="next", …`.
+    /// Returns the next page's address from the header `Link: <address>; rel="next", …`.
     private static func link(in headers: HTTPHeaders) -> String? {
         for entry in headers["Link"].flatMap({ $0.split(separator: "<") }) {
             let parts: [Substring] = entry.split(separator: ">", maxSplits: 1)

@@ -8,7 +8,10 @@ internal import NIOCore
 internal import NIOHTTP1
 internal import Reading
 
-/// A task polls its splits one after the other. Streams of events are read side by side.
+/// The source that reads an HTTP API. Each value of the option `parameters` is a split.
+///
+/// A task polls its splits one after the other, each with a ``PolledSplit``. With `mode = 'events'`, it instead listens
+/// to the server-sent events of all its splits at the same time.
 struct APISource: SplitSource {
     let table: FedTable
     let outbound: OutboundAccess
@@ -44,7 +47,7 @@ struct APISource: SplitSource {
         }
     }
 
-    /// The position is the last event's id.
+    /// Reads the server-sent events of one split. The split's position is the id of the last event.
     private func listen(_ parameter: String, _ number: Int, _ task: SourceTask, _ client: APIClient)
         async throws(ConnectorError)
     {

@@ -11,7 +11,7 @@ struct PageRecord: Equatable {
     var bytes: [UInt8]
     var isDeletion: Bool = false
 
-    /// Where the object begins. nil if there is none.
+    /// The index at which the record's JSON object begins, or nil if it has no object.
     var start: Int? { bytes.first == 0 ? nil : bytes.firstIndex(of: UInt8(ascii: "{")) }
 }
 
@@ -20,10 +20,10 @@ struct PageRecord: Equatable {
 struct AnswerFiles {
     private let files: TableFiles
     private let parameterColumn: String?
-    /// What stands before an object in the log.
+    /// The bytes that precede an object in the log.
     let mark: [UInt8]
 
-    /// nil for JSON.
+    /// Returns nil if the format is JSON.
     init?(_ whole: TableSchema, _ format: any RecordFormat) {
         let schema: TableSchema = whole.received
         guard schema.formatName != "json" else { return nil }

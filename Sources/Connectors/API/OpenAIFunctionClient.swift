@@ -3,7 +3,8 @@ internal import Dataflow
 internal import Reading
 internal import Synchronization
 
-/// Asks a service that speaks OpenAI's API: for embeddings if the result is a vector, and else a chat model.
+/// Calls a service that speaks OpenAI's API for a recorded function. It asks for embeddings if the function returns a
+/// vector, and otherwise asks a chat model.
 final class OpenAIFunctionClient: FunctionClient {
     private let parameters: [String]
     private let result: ColumnSchema
@@ -91,7 +92,7 @@ final class OpenAIFunctionClient: FunctionClient {
         }
     }
 
-    /// nil for JSON, which may be anything.
+    /// Returns the JSON schema for a result of this type, or nil for a JSON result, which may have any shape.
     private static func schema(of type: DataType) -> String? {
         if let element: DataType = type.element {
             return schema(of: element).map { #"{"type":"array","items":\#($0)}"# }
@@ -126,7 +127,7 @@ final class OpenAIFunctionClient: FunctionClient {
         return unclear
     }
 
-    /// All calls wait until somebody has mended it.
+    /// Makes the failure for a wrong configuration. All calls wait until somebody has corrected it.
     private static func mistake(_ reason: String) -> CallFailure {
         CallFailure(.outage, "\(reason). Check the function's model and type, and its connection", wait: .seconds(2))
     }

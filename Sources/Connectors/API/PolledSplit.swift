@@ -29,7 +29,7 @@ final class PolledSplit {
         /// The page at which a round with a cursor goes on, and when that round began.
         var next: URL?
         var began: Int64?
-        /// Of the only page of the last round, and that page's address.
+        /// The tag and the address of the last round's page, if that round had only one page.
         var tag: [String]?
         /// When the last complete round began.
         var polled: Int64?
@@ -59,7 +59,7 @@ final class PolledSplit {
 
     /// Without the option `overlap`, a round goes back by so many seconds, or by so many ids.
     private static let standardOverlap: Int64 = 300
-    /// So many empty pages may follow each other.
+    /// The most empty pages that may follow each other.
     private static let emptyPagesMax: Int = 10_000
     /// A time zone explains a time that is up to so many microseconds ahead.
     private static let day: Int64 = 86_400_000_000
@@ -127,7 +127,7 @@ final class PolledSplit {
         return Self.standardOverlap * (steps.first { (1_000_000_000..<4_102_444_800).contains(cursor / $0) } ?? 1)
     }
 
-    /// Records from here on are asked for again.
+    /// The cursor value from which records are asked for again.
     private var floor: Int64? {
         place.cursor.map { cursor in
             max(max(cursor, -(1 << 61)) - (givenOverlap ?? standardOverlap(at: cursor)), place.forgotten ?? .min)
@@ -304,7 +304,7 @@ final class PolledSplit {
         return pages.hasNoRecords(answer) ? [] : try files.records(answer)
     }
 
-    /// Why records may be missing in or behind a page.
+    /// Returns the reason why records may be missing in or after a page, or nil if there is none.
     private func flaw(of answer: APIClient.Answer, _ records: [PageRecord], isLast: Bool) -> String? {
         let isState: Bool = options.text("mode") == "state"
         if isState || records.isEmpty || options.text("cursor_field") != nil,

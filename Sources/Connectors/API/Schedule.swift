@@ -1,6 +1,6 @@
 internal import Dataflow
 
-/// The five fields of cron, in UTC: minute, hour, day, month and weekday.
+/// A schedule for polling, given as the five fields of cron in UTC: minute, hour, day, month and weekday.
 struct Schedule: Sendable {
     private let fields: [Set<Int>]
     /// If both the day and the weekday are limited, one of them is enough.
@@ -33,7 +33,7 @@ struct Schedule: Sendable {
         return values
     }
 
-    /// Both in microseconds since 1970.
+    /// Returns the first scheduled time after `time`. Both times are in microseconds since 1970.
     func next(after time: Int64) -> Int64? {
         let start: Int = Int(time / 60_000_000) + 1
         for days in start / 1440..<start / 1440 + 9 * 366 {

@@ -18,7 +18,7 @@ struct ServiceFunctionClient: FunctionClient {
         return try values(in: reply.body, count: arguments[0].count, shown: reply.shown)
     }
 
-    /// nil if the url has all arguments.
+    /// Returns the request's body, or nil if the url has all the arguments.
     private func body(of arguments: [Column]) -> String? {
         func each(_ write: (_ row: Int, inout [UInt8]) -> Void) -> String {
             var text: [UInt8] = []

@@ -66,7 +66,7 @@ struct BucketSink: SinkTarget {
         }
     }
 
-    /// The changes by their folders.
+    /// Groups the changes by the folder that they belong in.
     private func divide(_ changes: [Delta], written: Int64) -> [(key: String, value: [Delta])] {
         guard let column, period != .none else { return [(folder(hour: written / Self.hour), changes)] }
         var folders: [String: [Delta]] = [:]

@@ -4,13 +4,13 @@ internal import Glibc
 internal import Log
 internal import Reading
 
-/// One version of an object. They are read in the order of their times.
+/// One version of an object in a bucket. Objects are read in the order of their times.
 struct BucketObject: Comparable, Sendable {
-    /// Microseconds since 1970, by the bucket's clock.
+    /// The object's time by the bucket's clock, in microseconds since 1970.
     let time: Int64
     let name: String
     let tag: String?
-    /// Of its name and its content.
+    /// A hash that identifies the object's name and content.
     let id: UInt64
 
     static func < (a: BucketObject, b: BucketObject) -> Bool { (a.time, a.name) < (b.time, b.name) }
@@ -75,7 +75,7 @@ struct BucketSource: SplitSource {
     private let interval: Duration
     private let overlap: Int64
 
-    /// What an object's position has in place of its records, once all are read.
+    /// The value that replaces the count of records in an object's position once all its records are read.
     private static let done: Int64 = -1
     /// A task takes at most so many objects from one list.
     private static let roundMax: Int = 20_000

@@ -2,7 +2,7 @@ internal import Actors
 internal import Dataflow
 internal import Glibc
 
-/// Where a broker is, and how to log in there.
+/// The address of a message broker and the settings for logging in, taken from a connector's options.
 struct BrokerAccess: Sendable {
     let host: String
     let port: Int
@@ -10,7 +10,7 @@ struct BrokerAccess: Sendable {
     let usesTLS: Bool
     let options: OptionValues
     private let outbound: OutboundAccess
-    /// What a library connects to, within ``connect(_:)``.
+    /// The address that the client library connects to. It is valid within ``connect(_:)``.
     private(set) var target: String
 
     /// How long a broker may take for an answer, and how long it may be silent before it counts as gone.
@@ -82,7 +82,7 @@ struct BrokerAccess: Sendable {
 
     var address: String { host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)" }
 
-    /// What the option names, as it is now.
+    /// Returns the present value of the secret that `option` names.
     func secret(_ option: String) throws(ConnectorError) -> String? {
         guard let reference: String = options.text(option) else { return nil }
         do throws(ConnectorError) {
@@ -92,7 +92,7 @@ struct BrokerAccess: Sendable {
         }
     }
 
-    /// The same, for a library that wants a file.
+    /// Provides the secret that `option` names as a file, for a library that reads secrets only from files.
     func file(_ option: String) throws(ConnectorError) -> SecretFile? {
         try secret(option).map { (text) throws(ConnectorError) in try SecretFile(text) }
     }

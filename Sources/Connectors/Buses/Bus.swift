@@ -1,6 +1,9 @@
 internal import Actors
 
-/// The queues, topics or subjects that one source reads. Calls that throw may block.
+/// The queues, topics or subjects that one source reads from a message broker. AMQP, MQTT and NATS each implement this
+/// protocol, so that ``BusSource`` is written once.
+///
+/// The input is divided into splits, and one ``BusConsumer`` reads each split. Calls that throw may block.
 protocol Bus: Sendable {
     var access: BrokerAccess { get }
 
@@ -31,12 +34,15 @@ struct BusSplit: Sendable {
     let position: [UInt8]?
 }
 
-/// A connection that receives messages. After an error it is given up, and the broker sends again what was not acknowledged.
+/// A connection that receives the messages of one split. The source calls ``receive()``, appends the messages to the
+/// log together with ``position``, and only then calls ``acknowledge()``.
+///
+/// After an error the connection is discarded, and the broker sends the unacknowledged messages again.
 protocol BusConsumer: AnyObject {
     /// Adds the messages that have come. If none has, it waits a moment. It tells the broker nothing about them.
     func receive() throws(ConnectorError)
 
-    /// It covers all messages that were added.
+    /// The position after all messages that were added.
     var position: [UInt8] { get }
 
     /// All messages that were added are safe in the log, and so is the position.
@@ -46,7 +52,7 @@ protocol BusConsumer: AnyObject {
     var backlog: Int64? { get }
 }
 
-/// A connection that sends messages. After an error it is given up.
+/// A connection through which a ``BusSink`` sends messages. After an error the connection is discarded.
 protocol BusPublisher: AnyObject {
     /// Why the broker would not take a message. nil if it may.
     func refusal(route: UnsafeRawBufferPointer, bodyBytes: Int) -> BusRefusal?

@@ -5,12 +5,12 @@ internal import Glibc
 internal import Log
 internal import Reading
 
-/// A message, as long as its library keeps it.
+/// A received message. Its pointers are valid only as long as the client library keeps the message.
 struct BusMessage {
     var body: UnsafeRawBufferPointer
     /// Its routing key, topic or subject.
     var route: UnsafeRawBufferPointer
-    /// Microseconds since 1970.
+    /// The message's time, in microseconds since 1970.
     var time: Int64?
     var sequence: Int64?
     /// How the publisher says that it has compressed the body.
@@ -28,7 +28,7 @@ enum BusEncoding: String {
     }
 }
 
-/// What a broker sends with a message's body. An option names the column for it.
+/// The parts that a broker sends beside a message's body. For each part, an option names the column that gets it.
 enum BusPart: String, CaseIterable {
     case routingKey = "routing_key"
     case topic, subject, parameter, headers, time, sequence
@@ -86,13 +86,14 @@ enum BusPart: String, CaseIterable {
     }
 }
 
-/// Makes the log's records of a broker's messages, and leaves out those whose id has come before. One thread uses it.
+/// Converts a broker's messages to log records, and leaves out each message whose id has come before. Use an instance
+/// from one thread only.
 final class BusMessages {
-    /// Whether anything is done with headers.
+    /// Whether the table uses any of a message's headers.
     let wantsHeaders: Bool
     /// How many messages were added since the last ``take()``, with those that were left out.
     private(set) var count: Int = 0
-    /// nil unless the table names an id.
+    /// The ids that came last, or nil if the table's options name no id.
     var ids: RecentIDs?
     /// If it is set, it gets the bodies, and no records are made.
     var samples: [[UInt8]]?
@@ -113,7 +114,7 @@ final class BusMessages {
     private let isRaw: Bool
     private var idField: JSONPath?
     private let idHeader: [UInt8]?
-    /// Of the next message.
+    /// The id of the next message.
     private var id: UInt64?
 
     private let schemas: SchemaReader?
@@ -145,7 +146,7 @@ final class BusMessages {
         header(name, id: value) { Self.appendText(value, to: &$0) }
     }
 
-    /// - Parameter append: writes the value as JSON.
+    /// Adds a header of the next message. `append` writes the header's value as JSON.
     func header(_ name: UnsafeRawBufferPointer, id value: UnsafeRawBufferPointer?, _ append: (inout [UInt8]) -> Void) {
         if let idHeader, name.elementsEqual(idHeader) {
             var text: [UInt8] = []
@@ -248,7 +249,7 @@ final class BusMessages {
         count += 1
     }
 
-    /// For the source's status.
+    /// Notes for the source's status.
     var notes: [String] = []
 
     func take() -> RecordSet {
@@ -281,7 +282,7 @@ final class BusMessages {
 }
 
 extension UnsafeRawBufferPointer {
-    /// The bytes of a C string, without its end.
+    /// The bytes of a C string, without the terminating zero.
     init(cString text: UnsafePointer<CChar>?) {
         self.init(start: text, count: text.map { strlen($0) } ?? 0)
     }

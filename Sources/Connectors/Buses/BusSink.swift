@@ -39,7 +39,8 @@ actor BusSink: SinkTarget {
         retains && sink.tasks > 1 ? ["the broker retains its messages, so one task writes them in order"] : []
     }
 
-    /// Only MQTT retains messages. Other messages replace nothing.
+    /// Looks for messages of others that the sink would replace. Only MQTT retains messages, so on other brokers
+    /// nothing is replaced.
     func foreignData() async throws(ConnectorError) -> String? {
         guard retains else { return nil }
         return try await thread.run { [access, route = format.route.template] () async throws(ConnectorError) in

@@ -10,7 +10,7 @@ struct BusSource: SplitSource {
     let table: FedTable
     let bus: any Bus
 
-    /// What the names of the splits' positions begin with.
+    /// The prefix of the names under which the splits' positions are stored.
     private static let prefix: String = "split "
 
     /// The options that all buses have.
@@ -50,7 +50,7 @@ struct BusSource: SplitSource {
         }
     }
 
-    /// The names in an option, which commas separate.
+    /// Splits an option's text into the names that commas separate.
     static func list(_ text: String?) -> [String] {
         var names: [String] = []
         for part in text?.split(separator: ",") ?? [] {
@@ -142,7 +142,7 @@ struct BusSource: SplitSource {
         }
     }
 
-    /// What waits at the broker stays there.
+    /// Resets the source. Messages that wait at the broker stay there.
     func reset(_ table: FedTable, _ task: SourceTask) async throws(ConnectorError) {
         try await task.removePositions { bus.hasLastingPositions || !$0.hasPrefix(Self.prefix) }
     }

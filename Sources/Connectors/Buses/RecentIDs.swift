@@ -1,19 +1,20 @@
 internal import Actors
 
-/// The hashes of the newest ids of a split. They are stored as positions, in chunks, together with their records. The
-/// oldest chunk goes when there are too many.
+/// Remembers the hashes of a split's newest message ids, so that repeated messages can be left out. The hashes are
+/// stored in chunks, as positions that are appended together with their records. The oldest chunk is dropped when there
+/// are too many.
 struct RecentIDs {
     private let prefix: String
     private let chunksMax: Int
     private var known: Set<UInt64> = []
-    /// By their numbers. The last one is being filled.
+    /// The chunks, by their numbers. The last chunk is being filled.
     private var chunks: [Int: [UInt64]] = [:]
     private var (first, last): (Int, Int) = (0, 0)
     private var filling: [UInt64] = []
     /// The first chunk that has changed since ``store(in:)``.
     private var changed: Int?
 
-    /// Each append writes the last chunk again.
+    /// The number of ids in a chunk. It is small, because each append writes the last chunk again.
     private static let chunkSize: Int = 128
 
     init(of split: String, count: Int, in positions: [String: [UInt8]]) {
@@ -29,7 +30,7 @@ struct RecentIDs {
         filling = chunks.removeValue(forKey: last) ?? []
     }
 
-    /// false if it is known.
+    /// Adds an id. Returns false if the id is already known.
     mutating func insert(_ id: UInt64) -> Bool {
         guard known.insert(id).inserted else { return false }
         if filling.count >= Self.chunkSize {

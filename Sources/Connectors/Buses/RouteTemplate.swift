@@ -9,7 +9,7 @@ struct RouteTemplate: Sendable {
     /// The byte between the levels of a route.
     private let levelMark: UInt8
 
-    /// It stands for NULL in a route. No text has it.
+    /// The byte that stands for NULL in a route. No UTF-8 text contains it.
     static let null: UInt8 = 0xFF
     private static let percent = UInt8(ascii: "%")
     private static let digits: [UInt8] = Array("0123456789ABCDEF".utf8)

@@ -44,7 +44,7 @@ struct RowTemplate: Sendable {
 
     private(set) var chunks: [Chunk] = []
 
-    /// The columns with a text between them.
+    /// Makes a template that has `prefix`, and then the columns with `separator` between them.
     init(prefix: String, joining indexes: [Int], with separator: String, columns: [ColumnSchema]) {
         add(prefix[...])
         for (place, index) in indexes.enumerated() {
@@ -120,7 +120,7 @@ struct RowTemplate: Sendable {
         }
     }
 
-    /// - Parameter value: appends that of a column.
+    /// Appends the filled template to `bytes`. The closure `value` appends the value of one column.
     func append(to bytes: inout [UInt8], value: (Slot, inout [UInt8]) -> Void) {
         for chunk in chunks {
             switch chunk {

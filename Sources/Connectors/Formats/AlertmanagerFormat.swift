@@ -56,7 +56,7 @@ struct AlertmanagerFormat: RecordFormat {
             bytes += #","endsAt":"\#(end)"}"#.utf8
         }
 
-        /// As in RFC 3339.
+        /// Formats a time as in RFC 3339.
         private func time(_ column: Column, _ row: Int) -> String? {
             guard case .timestamptz(let time) = column.datum(at: row) else { return nil }
             return String(TextFormat.string(.timestamp(time)).map { $0 == " " ? "T" : $0 }) + "Z"

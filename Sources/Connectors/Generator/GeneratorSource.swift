@@ -15,7 +15,7 @@ struct GeneratorSource: ConnectorSource {
 
     /// How many events of each partition one append usually has: about a megabyte.
     private static let eventsPerAppend: Int64 = 4096
-    /// How often new events are due at a rate.
+    /// The interval at which new events become due if the generator has a rate.
     private static let tick: Duration = .milliseconds(20)
 
     init(_ schema: TableSchema, created: Int64) throws(OptionError) {

@@ -12,7 +12,7 @@ struct GeneratorTopic: ComputedTopic, Hashable {
     var partitionCount: Int { configuration.partitions }
     var settings: AnyHashable? { self }
 
-    /// From these, the times of events cannot leave the range of timestamps.
+    /// The allowed base times. With these, the times of events cannot leave the range of timestamps.
     static let baseTimes = Calendar.earliest...(Int64.max - 1 << 59)
     /// No node ever gets so far, and sums of such counts do not overflow.
     private static let eventsMax: Int64 = 1 << 50

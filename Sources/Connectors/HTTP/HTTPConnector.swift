@@ -1,7 +1,8 @@
 internal import Actors
 internal import Dataflow
 
-/// Clients push records to the node or insert rows. As a sink, it posts changes to a server.
+/// The connector for HTTP. Its tables get their records from clients, which push records to the node or insert rows.
+/// Its sinks post changes to a server (``HTTPSink``).
 struct HTTPConnector: ConnectorKind {
     private let poster: any Poster
     private let secrets: Secrets

@@ -15,7 +15,7 @@ actor HTTPSink: SinkTarget {
     private let rowsMax: Int
     private let poster: any Poster
     private let secrets: Secrets
-    /// Where further headers are.
+    /// The reference to the secret that has additional headers.
     private let headers: String?
     /// The batch that is on its way, and how many of its slices have arrived.
     private var begun: (epoch: Epoch, slices: Int) = (0, 0)
@@ -39,7 +39,7 @@ actor HTTPSink: SinkTarget {
 
     nonisolated var knowsArrival: Bool { false }
 
-    /// It is unknown whether the last batch arrived.
+    /// Returns false if a batch was recorded, because the sink cannot know whether that batch has arrived.
     func open(_ last: SinkRecord?) -> Bool { last == nil }
 
     /// The note is the number of requests, because with other workers the same batch may count its rows otherwise. A comma
@@ -132,7 +132,7 @@ actor HTTPSink: SinkTarget {
         }
     }
 
-    /// A header has ASCII only.
+    /// Makes a text fit for a header, which may contain only ASCII.
     private static func printable(_ text: String) -> String {
         String(decoding: text.utf8.map { $0 > 0x20 && $0 < 0x7F ? $0 : UInt8(ascii: "_") }, as: UTF8.self)
     }

@@ -1,6 +1,7 @@
 package import Actors
 
-/// Where sinks may post to. A statement must not reach through the node what its author cannot.
+/// The hosts that sinks may post to. The restriction keeps the author of a statement from using the node to reach
+/// servers that the author could not reach directly.
 package struct PostTargets: Sendable, Equatable {
     /// `host` or `host:port`, where `*.example.com` stands for all hosts below it; empty for all servers but those that ``refusal(of:)`` names.
     private let named: Set<String>

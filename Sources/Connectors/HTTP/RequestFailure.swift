@@ -4,9 +4,9 @@ internal import NIOCore
 internal import NIOPosix
 internal import NIOSSL
 
-/// Errors of HTTP requests in plain words.
+/// Describes the errors of HTTP requests in plain words.
 package enum RequestFailure {
-    /// False if there was no connection.
+    /// Returns whether the request may have reached the server. It has not if no connection was made.
     static func mayHaveArrived(_ error: any Error) -> Bool {
         if let error = error as? IOError { return [ECONNRESET, EPIPE].contains(error.errnoCode) }
         if case NIOSSLError.handshakeFailed = error { return false }

@@ -4,7 +4,8 @@ internal import Cluster
 package import Dataflow
 internal import Foundation
 
-/// How the pushes to a table are signed. All ways use HMAC with SHA-256.
+/// Verifies the signatures of the pushes to a table that has the option `webhook`. All signing schemes use HMAC with
+/// SHA-256.
 package struct Webhook: Sendable, Equatable {
     enum Scheme: String, CaseIterable {
         case github, stripe, standard, shopify, slack, hmac
@@ -84,7 +85,7 @@ package struct Webhook: Sendable, Equatable {
 
     // MARK: Checking
 
-    /// The keys that count now.
+    /// Returns the signing keys that are valid now.
     package func keys(_ secrets: Secrets) throws(ConnectorError) -> [[UInt8]] {
         let keys: [[UInt8]] = try secrets.value(secret).split(whereSeparator: \.isNewline).map { line in
             guard scheme == .standard else { return Array(line.utf8) }
@@ -98,13 +99,13 @@ package struct Webhook: Sendable, Equatable {
 
     /// What the headers claim. It is read before the body, so that an unsigned request costs little.
     package struct Claim: Sendable {
-        /// What is signed before the body.
+        /// The text that precedes the body in the signed data.
         fileprivate var prefix: String = ""
         fileprivate var signatures: [[UInt8]]
         fileprivate var id: String?
     }
 
-    /// - Parameter now: seconds since 1970.
+    /// Reads what a push's headers claim about its signature. `now` is in seconds since 1970.
     package func claim(now: Int64, _ header: (String) -> String?) throws(Refusal) -> Claim {
         func needed(_ name: String, or other: String? = nil) throws(Refusal) -> String {
             guard let value: String = header(name) ?? other.flatMap(header) else {
@@ -178,7 +179,7 @@ package struct Webhook: Sendable, Equatable {
         return String(decoding: value, as: UTF8.self).removingPercentEncoding.map { Array($0.utf8) }
     }
 
-    /// From hexadecimal digits or Base64.
+    /// Decodes a signature from hexadecimal digits or Base64.
     private static func signature(_ text: Substring) -> [UInt8]? {
         let digits: [Int] = text.compactMap(\.hexDigitValue)
         guard digits.count == 64, text.utf8.count == 64 else {

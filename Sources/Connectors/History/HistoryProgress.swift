@@ -1,7 +1,8 @@
 internal import Actors
 internal import Dataflow
 
-/// How far a history is in the log. It is appended together with the records that it covers. This is a stored format.
+/// Records how much of a history has been loaded into the log. It is appended together with the records that it covers.
+/// This is a stored format.
 struct HistoryProgress: Codable, Sendable {
     /// The options with which the history was last read.
     var path: String
@@ -40,7 +41,7 @@ struct HistoryProgress: Codable, Sendable {
         return times.lowerBound...min(last, (earlierSeam ?? until) - 1)
     }
 
-    /// An event time for a message.
+    /// Formats an event time for a message.
     static func text(_ time: Int64, in table: TableSchema) -> String {
         let hasZone = table.eventTime.map { table.columns[$0.column].type == .timestamptz } == true
         return TextFormat.string(hasZone ? .timestamptz(time) : .timestamp(time))

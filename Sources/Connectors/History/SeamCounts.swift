@@ -4,7 +4,7 @@ internal import Dataflow
 ///
 /// Counts show a gap that the live input's first time would not, such as one partition whose oldest records are deleted.
 struct SeamCounts: Sendable {
-    /// By the second's first microsecond.
+    /// The count for each second, by the second's first microsecond.
     private var counts: [Int64: Int] = [:]
     /// Files often have coarser times than the live input. This is the longest of ``units`` that all their times are multiples of.
     private var unit: Int64 = SeamCounts.units[0]
@@ -37,7 +37,7 @@ struct SeamCounts: Sendable {
         countAtLastPruning = counts.count
     }
 
-    /// The live input has a record of this time.
+    /// Notes that the live input has a record with this time.
     mutating func remove(_ time: Int64) {
         let start: Int64 = Self.floor(time, to: unit)
         guard let count: Int = counts[start] else { return }

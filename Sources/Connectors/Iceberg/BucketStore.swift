@@ -3,7 +3,7 @@ internal import Lake
 internal import NIOCore
 internal import NIOHTTP1
 
-/// Files in a bucket.
+/// The ``FileStore`` for the files of an Iceberg table in an S3 bucket.
 struct BucketStore: FileStore {
     let bucket: S3Bucket
 

@@ -3,7 +3,7 @@ internal import Lake
 
 /// The deleted positions of one data file in Iceberg's format 3: a Roaring bitmap between a length and a checksum.
 struct DeletionVector {
-    /// Sorted.
+    /// The positions of the deleted rows, in ascending order.
     private(set) var positions: [Int64] = []
     private var rest: ArraySlice<UInt8>
     private let count: Int

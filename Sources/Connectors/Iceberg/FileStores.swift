@@ -4,7 +4,7 @@ internal import Foundation
 internal import Lake
 internal import NIOPosix
 
-/// Files in a folder. The disk is waited for on other threads.
+/// The ``FileStore`` for a local folder. The calls that block on the disk run on other threads.
 struct FolderStore: FileStore {
     let address: String
     private let folders: FileFolders
@@ -105,10 +105,10 @@ extension Range<Int> {
     }
 }
 
-/// The files in a folder of another store.
+/// A ``FileStore`` for the files in one folder of another store.
 struct InnerStore: FileStore {
     let outer: any FileStore
-    /// With a slash at its end.
+    /// The folder's path, which ends with a slash.
     let folder: String
 
     var address: String { outer.address + folder }

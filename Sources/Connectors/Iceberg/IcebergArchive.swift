@@ -1,14 +1,14 @@
 package import Actors
 package import Lake
 
-/// The archive in a folder or a bucket, with an Iceberg table for each topic.
+/// Stores the log's archive in a folder or a bucket, with one Iceberg table for each topic.
 package struct IcebergArchive: ArchiveLocation {
     package var home: String = ""
     package let files: any FileStore
 
     package var address: String { files.address }
 
-    /// This does no I/O.
+    /// Parses the archive's address, without any I/O.
     package init(_ address: String, environment: [String: String]) throws(ConnectorError) {
         files =
             address.contains("://")
@@ -22,7 +22,7 @@ package struct IcebergArchive: ArchiveLocation {
 
     private actor Table: ArchiveTable {
         private let store: any FileStore
-        /// nil after a failure, which may have left files.
+        /// The table as it was last seen. It is nil after a failure, which may have left files behind.
         private var known: IcebergTable?
 
         private static let snapshotsMax: Int = 100

@@ -2,9 +2,10 @@ internal import Foundation
 internal import Lake
 internal import Log
 
-/// Knows the present metadata of one table, and replaces it atomically. Each call returns that metadata.
+/// Provides the current metadata of one Iceberg table, and replaces the metadata atomically. ``FolderCatalog`` does
+/// this with files alone, and ``RESTCatalog`` asks a server. Each call returns the current metadata.
 protocol IcebergCatalog: AnyObject {
-    /// nil if there is no such table.
+    /// Returns the table's metadata, or nil if there is no such table.
     func load() async throws -> JSONTree?
     func create(_ draft: IcebergTable.Draft) async throws -> JSONTree
 
@@ -17,7 +18,8 @@ protocol IcebergCatalog: AnyObject {
     func files(at location: String) async throws -> any FileStore
 }
 
-/// A table without a server. Whoever first makes `metadata/vN.metadata.json` has made version N, as in Iceberg's Hadoop tables.
+/// The catalog of a table that has no catalog server. The writer that first creates `metadata/vN.metadata.json` has
+/// committed version N, as in Iceberg's Hadoop tables.
 final class FolderCatalog: IcebergCatalog {
     private let store: any FileStore
     private var known: (version: Int, metadata: JSONTree)?
@@ -38,7 +40,7 @@ final class FolderCatalog: IcebergCatalog {
         Int32(name.dropFirst("metadata/v".count).prefix(while: \.isNumber)).map(Int.init)
     }
 
-    /// Other writers may compress theirs.
+    /// Finds the newest metadata file among `names`. Other writers may have compressed their files.
     private static func newest(among names: some Sequence<String>) -> (version: Int, name: String)? {
         names.compactMap { own in
             version(of: own).flatMap { name($0) == own.replacing(".gz", with: "") ? ($0, own) : nil }

@@ -2,7 +2,8 @@ internal import Actors
 internal import Dataflow
 internal import Lake
 
-/// Reads and writes tables of Apache Iceberg.
+/// The connector for Apache Iceberg tables. It declares and checks the options, and makes an ``IcebergSource``, which
+/// follows a table's snapshots, or an ``IcebergSink``, which writes them.
 struct IcebergConnector: ConnectorKind {
     let outbound: OutboundAccess
     let folders: FileFolders
@@ -98,7 +99,7 @@ struct IcebergConnector: ConnectorKind {
     }
 }
 
-/// The table that a statement names, and the way there.
+/// The Iceberg table that a statement's options name, and the folder, bucket or catalog through which it is reached.
 struct IcebergAccess: Sendable {
     let options: OptionValues
     let outbound: OutboundAccess
@@ -159,14 +160,14 @@ struct IcebergAccess: Sendable {
     var takesVendedKey: Bool { options.isOn("vended_credentials") }
     /// That service names the buckets, and cleans them up.
     var isS3Tables: Bool { options.text("signing_name") == "s3tables" }
-    /// nil if nothing names one.
+    /// The AWS region, or nil if nothing names a region.
     var region: String? {
         options.text("region").flatMap { $0 == BucketAccess.standardRegion ? nil : $0 }
             ?? options.text("catalog").flatMap(AWSSignature.region)
     }
     var absence: ConnectorError { ConnectorError("there is no Iceberg table \"\(name)\"", isMissing: true) }
 
-    /// For reading.
+    /// Opens the table for reading.
     func table() async throws -> IcebergTable {
         guard let table = try await IcebergTable(catalog(writes: false)) else { throw absence }
         return table

@@ -1,6 +1,7 @@
 internal import Lake
 
-/// The rows that go and come between two snapshots of a table, whichever kind of deletes its writers use.
+/// Computes the rows that were removed and added between two snapshots of a table, whichever kind of deletes the
+/// table's writers use.
 final class IcebergDifference {
     /// Rows of one file. Of an equality delete file, they are keys that go.
     struct Part {
@@ -22,14 +23,14 @@ final class IcebergDifference {
     private struct Side {
         var byDataFile: [String: Set<String>] = [:]
         var byScope: [Scope: [IcebergFile]] = [:]
-        /// Read when they are first needed.
+        /// The equality deletes, which are read when they are first needed.
         var values: [Scope: EqualityDeletes] = [:]
     }
 
     /// The same snapshots always give the same parts. Those that go come first.
     private(set) var parts: [Part] = []
     private let table: IcebergTable
-    /// The old snapshot's, and the new one's.
+    /// The delete files of the old snapshot, and those of the new snapshot.
     private var sides: [Side] = [Side(), Side()]
 
     private let key: [Int]

@@ -8,7 +8,7 @@ struct IcebergFile: Sendable {
 
     struct Partition: Hashable {
         var spec: Int = 0
-        /// As jsonb if it was read, or else as Avro.
+        /// The partition's values: as jsonb if they were read from a manifest, and otherwise as Avro.
         var values: [UInt8] = []
         var avro: [UInt8] = []
     }
@@ -47,14 +47,15 @@ struct IcebergFile: Sendable {
     }
 }
 
-/// A manifest, as the list of a snapshot names it. Both are Avro files, which are written in Iceberg's format 2.
+/// A manifest, as a snapshot's manifest list describes it. Manifests and their lists are Avro files, and are written in
+/// version 2 of Iceberg's format.
 struct IcebergManifest: Sendable {
     enum Status: Int { case existing, added, deleted }
 
     let path: String
-    /// In the order of ``numberFields``.
+    /// The manifest's numbers, in the order of ``numberFields``.
     private let numbers: [Int]
-    /// One for each field of its partition spec.
+    /// A summary for each field of the manifest's partition spec.
     private var partitions: [IcebergPartitions.Summary]?
 
     private static let counts:
@@ -129,7 +130,7 @@ struct IcebergManifest: Sendable {
         return all
     }
 
-    /// The files that it has not deleted.
+    /// Returns the files that the manifest lists, except those that it marks as deleted.
     func files(in bytes: [UInt8]) throws -> [IcebergFile] {
         guard bytes.count >= numbers[0] else { throw LakeError(.lasting, "the file is truncated") }
         func map<Value>(_ pairs: JSONB?, _ value: (JSONB?) -> Value?) -> [Int: Value] {
@@ -305,7 +306,7 @@ struct IcebergManifest: Sendable {
 }
 
 extension [UInt8] {
-    /// An array of Avro in a union with null.
+    /// Appends an Avro array that is in a union with null.
     fileprivate mutating func append<Items: Collection>(
         optional items: Items?, _ each: (Items.Element, inout [UInt8]) -> Void
     ) {

@@ -1,13 +1,13 @@
 internal import Dataflow
 internal import Lake
 
-/// A partition spec of a table, for writing.
+/// Divides the rows that a sink writes among a table's partitions, according to the table's partition spec.
 struct IcebergPartitions {
     let id: Int
     let fields: [JSONTree]
     private let transforms: [PartitionTransform]
 
-    /// Each gets its own file.
+    /// The most partitions that one batch may touch. The limit exists because each partition gets a file of its own.
     private static let touchedMax: Int = 10_000
 
     init(_ id: Int, of table: IcebergTable) throws {
@@ -79,7 +79,7 @@ struct IcebergPartitions {
         }
     }
 
-    /// Divides rows that have these fields.
+    /// Divides `rows`, which have the fields `written`, by partition.
     func split(_ rows: [Delta], _ written: [LakeField]) throws -> [(IcebergFile.Partition, [Delta])] {
         guard !fields.isEmpty else { return [(.init(spec: id), rows)] }
         let places: [Int?] = fields.map { field in written.firstIndex { $0.id == field["source-id"].integer } }
@@ -106,7 +106,7 @@ struct IcebergPartitions {
 
     // MARK: In manifests
 
-    /// Avro allows few characters in names.
+    /// Returns the field's name in the few characters that Avro allows in names.
     private static func name(of field: JSONTree) -> String {
         (field["name"].string ?? "").unicodeScalars.enumerated().map { place, sign in
             if ("0"..."9").contains(sign) { return place == 0 ? "_\(sign)" : String(sign) }

@@ -2,7 +2,8 @@ internal import Reading
 internal import Dataflow
 internal import Lake
 
-/// Where one file has the fields of its table. This is what Iceberg's specification calls column projection.
+/// Maps the fields of a table to the columns of one of its data files. Iceberg's specification calls this column
+/// projection.
 struct IcebergProjection {
     private typealias Stored = ParquetFooter.Outline.Field
 
@@ -12,7 +13,7 @@ struct IcebergProjection {
     private(set) var constants: [String: JSONTree] = [:]
     /// For the fields whose type has changed since the file was written, by their places.
     private var conversions: [Int: (JSONTree) -> JSONTree] = [:]
-    /// The constants as members of a row.
+    /// The constant values, encoded as members of a row's JSON object.
     private var ending: [UInt8] = []
 
     /// - Parameter fields: those of the table's schema, by the names that they get in rows.
@@ -97,7 +98,7 @@ struct IcebergProjection {
         return place.map { ($0, entry["fields"]) }
     }
 
-    /// nil if the values stay as they are.
+    /// Returns the conversion from the stored type to `type`, or nil if the values need none.
     private static func conversion(from stored: Stored, to type: JSONTree, _ mapping: JSONTree) -> (
         (JSONTree) -> JSONTree
     )? {
@@ -134,7 +135,7 @@ struct IcebergProjection {
         }
     }
 
-    /// A default as rows spell it.
+    /// Returns a default value in the spelling that rows use.
     private static func value(_ given: JSONTree, of type: JSONTree) -> JSONTree {
         guard given != .null else { return given }
         switch (type["type"].string ?? type.string)?.prefix(while: \.isLetter) {
@@ -182,7 +183,7 @@ struct IcebergProjection {
         return field["type"] == "uuid" ? uuid(value) : value
     }
 
-    /// Some writers store one as plain bytes.
+    /// Converts a UUID that a writer has stored as plain bytes, as some writers do.
     private static func uuid(_ value: JSONTree) -> JSONTree {
         guard let text: String = value.string, text.hasPrefix("\\x") else { return value }
         return .text(text.dropFirst(2).enumerated().map { [8, 12, 16, 20].contains($0) ? "-\($1)" : "\($1)" }.joined())

@@ -2,14 +2,15 @@ internal import Actors
 internal import Dataflow
 internal import Lake
 
-/// The rows of a sink's table. It finds those that go by reading their files' keys, so any engine may rewrite the files.
+/// Adds and removes the rows of an ``IcebergSink``'s table. A row that must be removed is found by reading the keys in
+/// the table's data files, so any other engine may rewrite these files.
 final class IcebergRows {
     let table: IcebergTable
     private let sink: SinkDefinition
-    /// Without a key, all columns.
+    /// The indexes of the key's columns, or of all columns if the rows have no key.
     private let key: [Int]
     private let rowsMax: Int
-    /// By data file. It stays empty while no row goes.
+    /// The index of the rows in each data file. It stays empty as long as no row is removed.
     private var index: [String: FileRows] = [:]
     /// The snapshot whose deletes the index has. nil while a commit is in doubt.
     private var indexed: JSONTree?
@@ -50,7 +51,7 @@ final class IcebergRows {
         return table.schema["fields"].elements.filter { !ids.contains($0["id"].json) }
     }
 
-    /// Those of them that this sink does not write either.
+    /// The fields that the table's owner has added, and that this sink does not write.
     private var foreign: [JSONTree] {
         ownersFields.filter { field in !sink.columns.contains { $0.name == field["name"].string } }
     }
@@ -317,7 +318,7 @@ final class IcebergRows {
 }
 
 extension SinkDefinition {
-    /// Its key, if Iceberg allows that as identifier fields.
+    /// The sink's key as identifier fields, if Iceberg allows these fields as such.
     var identifiers: [Int] {
         key.map { columns[$0] }.allSatisfy {
             !$0.isNullable && $0.type.element == nil && ![.real, .double].contains($0.type)

@@ -1,7 +1,7 @@
 internal import Dataflow
 internal import Lake
 
-/// Between the schemas in a table's metadata and our columns.
+/// Converts between the schemas in an Iceberg table's metadata and Dataprism's columns.
 enum IcebergSchema {
     /// Fields that `former` has keep what its owner has said of them: comments, defaults, `required`, and the key.
     static func tree(_ fields: [LakeField], id: Int, after former: JSONTree = .null, besides foreign: [JSONTree] = [])
@@ -28,7 +28,7 @@ enum IcebergSchema {
         return schema
     }
 
-    /// Structs and maps are jsonb.
+    /// Returns the column for a field. Structs and maps become jsonb.
     static func column(_ field: JSONTree) -> ColumnSchema {
         let (name, element): (String, String?) = (field["name"].string ?? "", field["type"]["element"].string)
         guard var column: ColumnSchema = LakeField.column(name, type: field["type"].string ?? element ?? "") else {

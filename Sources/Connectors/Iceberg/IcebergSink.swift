@@ -2,10 +2,11 @@ internal import Actors
 internal import Dataflow
 internal import Lake
 
-/// Writes each batch as one snapshot of a table, exactly once.
+/// Writes each batch of a sink as one snapshot of an Iceberg table, exactly once.
 ///
-/// Each commit leaves a random mark in the table. A batch's note has the mark that it follows, and its own. So a batch is committed
-/// only on top of the one before it, whoever tries and however late.
+/// Each commit leaves a random mark in the table. The note that the log stores for a batch has the batch's own mark,
+/// and the mark of the batch before it. So a batch is committed only on top of its predecessor, whichever node tries it
+/// and however late.
 actor IcebergSink: SinkTarget {
     nonisolated let hasSchema: Bool = true
     private let sink: SinkDefinition
@@ -21,7 +22,7 @@ actor IcebergSink: SinkTarget {
 
     private static let (ownerName, markName): (String, String) = ("dataprism.sink", "dataprism.batch")
     private static let conflictsMax: Int = 5
-    /// So many snapshots expire together.
+    /// The number of snapshots that are expired together.
     private static let expiredAtOnce: Int = 4
 
     init(_ sink: SinkDefinition, _ access: IcebergAccess) throws(OptionError) {
@@ -30,7 +31,7 @@ actor IcebergSink: SinkTarget {
         rowsMax = Int(try access.options.integer("rows_max") ?? 0)
     }
 
-    /// It changes with each RESYNC.
+    /// Identifies this sink as the table's owner. The text changes with each RESYNC.
     private var owner: String { "\(sink.plainName) \(sink.id) \(sink.forgetsUpTo ?? 0)" }
 
     private func refusal(_ reason: String) -> LakeError {

@@ -6,7 +6,7 @@ internal import Reading
 
 /// Copies a table's current snapshot, and then appends the difference that each later one makes.
 struct IcebergSource: SplitSource {
-    /// This is a stored format.
+    /// How far the source has read the table. This is a stored format.
     private struct Position: Codable {
         /// The table's UUID.
         var table: String?

@@ -3,7 +3,7 @@ internal import Lake
 internal import Log
 
 extension IcebergTable {
-    /// What one snapshot does.
+    /// The change that one new snapshot makes to the table.
     struct Change {
         var added: [IcebergFile] = []
         var removed: Set<String> = []
@@ -56,7 +56,7 @@ extension IcebergTable {
         [ownPrefix, "da7a9215-"].contains { path.split(separator: "/").last?.hasPrefix($0) == true }
     }
 
-    /// A delete file, or none if nothing is deleted.
+    /// Writes a delete file for `rows`. Returns no file if nothing is deleted.
     func put(_ rows: PositionDeletes, in partition: IcebergFile.Partition) async throws -> [IcebergFile] {
         let paths: [[UInt8]] = rows.positions.keys.map { Array($0.utf8) }.sorted { $0.lexicographicallyPrecedes($1) }
         guard !paths.isEmpty else { return [] }

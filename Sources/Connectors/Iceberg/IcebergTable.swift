@@ -1,7 +1,11 @@
 internal import Dataflow
 internal import Lake
 
-/// An Iceberg table as it was last seen. One task at a time uses it.
+/// An Iceberg table: its metadata as it was last loaded from the catalog, and access to its files.
+///
+/// Sources, sinks and the archive use this type to list the files of a snapshot and to commit new snapshots. Iceberg's
+/// files never change, so manifests and delete files are cached once they are read. Only one task at a time may use an
+/// instance.
 final class IcebergTable {
     let catalog: any IcebergCatalog
     private(set) var store: any FileStore
@@ -42,7 +46,7 @@ final class IcebergTable {
         store = try await catalog.files(at: Self.plain(found["location"].string ?? ""))
     }
 
-    /// With a slash at its end.
+    /// The table's location, which ends with a slash.
     var location: String { metadata["location"].string.map { $0.hasSuffix("/") ? $0 : $0 + "/" } ?? "" }
     var snapshots: [JSONTree] { metadata["snapshots"].elements }
     var current: JSONTree? { snapshot(metadata["current-snapshot-id"].integer) }
@@ -115,14 +119,14 @@ final class IcebergTable {
         return manifests[manifest.path] ?? []
     }
 
-    /// The oldest first.
+    /// Returns the files of a snapshot, the oldest first.
     func files(of snapshot: JSONTree?) async throws -> [IcebergFile] {
         var all: [IcebergFile] = []
         for manifest in try await manifests(of: snapshot) { all += try await files(in: manifest) }
         return all.sorted { ($0.sequence, $0.path) < ($1.sequence, $1.path) }
     }
 
-    /// The addresses of all that some snapshots need.
+    /// Returns the addresses of all files that these snapshots need.
     func paths(of snapshots: [JSONTree]) async throws -> Set<String> {
         var all: Set<String> = Set(snapshots.compactMap { $0["manifest-list"].string })
         for snapshot in snapshots {
@@ -214,7 +218,7 @@ final class IcebergTable {
         }
     }
 
-    /// What the delete files among `files` take from some data files.
+    /// Returns the rows that the delete files among `files` remove from the data files at `paths`.
     func deleted(from paths: Set<String>, by files: [IcebergFile]) async throws -> PositionDeletes {
         try await readDeletes(files)
         var all: PositionDeletes = PositionDeletes()

@@ -1,7 +1,7 @@
 internal import Dataflow
 internal import Lake
 
-/// JSON that can be changed. It keeps what other engines have written, and numbers of 64 bits.
+/// A JSON value that can be modified. It preserves what other engines have written, including numbers of 64 bits.
 enum JSONTree: Sendable, Equatable {
     /// A number, `true`, `false` or `null`.
     case word(String)

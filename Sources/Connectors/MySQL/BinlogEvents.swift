@@ -4,12 +4,16 @@ internal import CZstd
 internal import Dataflow
 internal import Log
 
-/// Reads the events of a binary log.
+/// Decodes the events of a MySQL or MariaDB binary log, and adds the rows of their transactions to the captured tables.
+///
+/// A ``BinlogStream`` passes the events on in order. This type tracks the position and the bounds of transactions, and
+/// keeps the rows of a prepared XA transaction until it is decided. ``BinlogValues`` decodes the rows, and
+/// ``StatementEffects`` decides what a logged statement means for the tables.
 final class BinlogEvents {
     private let session: MySQLSession
     private(set) var position: StreamPosition = StreamPosition(server: "", offset: 0)
     private(set) var isInTransaction: Bool = false
-    /// Of the last event, in microseconds.
+    /// The time of the last event, in microseconds.
     private(set) var time: Int64 = 0
     private var checksumBytes: Int = 0
     /// Whether the transaction is one statement, without `BEGIN`.
@@ -20,7 +24,7 @@ final class BinlogEvents {
     /// The rows of XA transactions that wait for their decision, and the name of the open one.
     private var prepared: [String: [CapturedTables.Part]] = [:]
     private var branch: String = ""
-    /// Of the last GTID.
+    /// The origin of the last GTID.
     private var origin: (id: (UInt64, UInt64), name: String) = ((0, 0), "")
     /// Whether the transaction only begins or gives up an `ALTER TABLE`, as with MariaDB's `binlog_alter_two_phase`.
     private var isUnfinishedAlteration: Bool = false
@@ -56,7 +60,7 @@ final class BinlogEvents {
         effects = StatementEffects(session)
     }
 
-    /// Call it between two transactions.
+    /// Checks which partitions of the tables are empty. Call it only between two transactions.
     func probePartitions(of tables: CapturedTables) async throws(ConnectorError) {
         // A probe would not see the rows of an XA transaction that waits for its decision.
         if prepared.isEmpty { try await effects.probePartitions(of: tables) }
@@ -292,7 +296,7 @@ final class BinlogEvents {
         return uncompress(&bytes, &size, packed.baseAddress, uLong(packed.count)) == Z_OK ? bytes : nil
     }
 
-    /// MySQL's compression of a whole transaction.
+    /// Reads the event in which MySQL has compressed a whole transaction.
     private func readPayload(_ body: inout WireCursor, end: UInt64, _ tables: CapturedTables) throws(ConnectorError) {
         var (method, size): (Int, Int) = (0, 0)
         while case let field = body.packed(), field != 0 {
@@ -324,7 +328,7 @@ final class BinlogEvents {
         guard bytes.isEmpty else { throw broken }
     }
 
-    /// Returns how many bytes its whole events have.
+    /// Reads the complete events in `bytes`, and returns how many bytes they take.
     private func readEvents(_ bytes: UnsafeBufferPointer<UInt8>, end: UInt64, _ tables: CapturedTables)
         throws(ConnectorError) -> Int
     {

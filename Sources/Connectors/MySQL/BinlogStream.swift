@@ -3,7 +3,8 @@ internal import CMariaDB
 internal import Dataflow
 internal import Glibc
 
-/// A server's binary log, as a replica gets it. An offset is the number of a file, and the place in it.
+/// The ``ChangeStream`` for MySQL and MariaDB. It receives the server's binary log as a replica does, and
+/// ``BinlogEvents`` decodes the events. An offset combines the number of a log file with a position in that file.
 final class BinlogStream: ChangeStream {
     private let session: MySQLSession
     /// The server ends an older stream with the same number. A copy of this installation must not have it.
@@ -56,7 +57,8 @@ final class BinlogStream: ChangeStream {
         return WireCursor(bytes + 1, count: Int(count) - 1)
     }
 
-    /// It asks for a file that cannot be there, and uses up the session.
+    /// Returns whether the user may read the binary log. The check asks for a file that cannot exist, and the session
+    /// cannot be used afterwards.
     static func isAllowed(_ session: MySQLSession) throws(ConnectorError) -> Bool {
         ![1045, 1227].contains(try ask(session, file: "none", place: 4, id: 0))
     }

@@ -1,7 +1,7 @@
 internal import Dataflow
 internal import Glibc
 
-/// The texts of MySQL's binary values, which both rows and JSON have.
+/// Converts MySQL's binary values to text, for the types that occur both in rows and in JSON documents.
 enum BinlogText {
     /// Groups of nine digits take four bytes. The first bit is set unless it is negative, and then all are inverted.
     static func appendDecimal(_ event: inout WireCursor, precision: Int, scale: Int, to text: inout [UInt8]) {
@@ -86,7 +86,7 @@ enum BinlogText {
     }
 }
 
-/// MySQL's binary form of JSON.
+/// Converts MySQL's binary form of JSON to text.
 enum BinaryJSON {
     /// The server allows no deeper documents.
     private static let depthMax: Int = 101
@@ -125,7 +125,7 @@ enum BinaryJSON {
         }
     }
 
-    /// Seven bits in each byte, the lowest first.
+    /// Reads a length that has seven bits in each byte, the lowest bits first.
     private static func length(_ value: inout WireCursor) -> Int {
         var length: Int = 0
         for shift in stride(from: 0, to: 35, by: 7) {
@@ -166,7 +166,7 @@ enum BinaryJSON {
         text.append(UInt8(ascii: isObject ? "}" : "]"))
     }
 
-    /// A value of one of SQL's types.
+    /// Appends an opaque value, which is a value of one of SQL's types within a document.
     private static func appendOpaque(_ kind: UInt8, _ content: inout WireCursor, to text: inout [UInt8]) {
         guard kind != 246 else {
             let (precision, scale): (Int, Int) = (content.length(1), content.length(1))

@@ -40,14 +40,14 @@ final class BinlogValues {
 
     private struct Column {
         var wire: Wire
-        /// Its bytes, or those of its length. For a decimal, its digits.
+        /// The size of the value, or of its length prefix, in bytes. For a decimal, this is the number of digits.
         var size: Int = 0
-        /// Its digits after the point, or the most bytes of a `binary`.
+        /// The number of digits after the point, or the most bytes of a `binary`.
         var detail: Int = 0
         var form: Form = .plain
-        /// −1 if our table does not have it.
+        /// The index of the column's field, or −1 if the source's table lacks the column.
         var field: Int = -1
-        /// Its place among the labels, the converters or the maps.
+        /// The column's index among the labels, the converters or the maps.
         var extra: Int = 0
     }
 
@@ -166,7 +166,7 @@ final class BinlogValues {
         return nil
     }
 
-    /// The texts in `enum('a','it''s')`.
+    /// Returns the labels of a declaration such as `enum('a','it''s')`.
     static func labels(in declared: String) -> [[UInt8]] {
         var (labels, rest): ([[UInt8]], ArraySlice<UInt8>) = ([], Array(declared.utf8)[...])
         while let quote: Int = rest.firstIndex(of: 0x27) {

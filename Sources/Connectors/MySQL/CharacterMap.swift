@@ -1,12 +1,12 @@
 internal import Actors
 
-/// What the bytes of a character set mean, as the server itself says. Libraries differ from it in some characters, and
-/// a key must be spelled in the same way by a query and by the binary log.
+/// Converts text of a MySQL character set to UTF-8, with a table that the server itself provides. Libraries differ from
+/// the server in some characters, and a key must be spelled in the same way by a query and by the binary log.
 struct CharacterMap {
     /// By a character's one or two bytes. Those of three begin with 0x8F, and follow under their other two. −1 for none.
     private var scalars: [Int32] = Array(repeating: -1, count: 2 << 16)
 
-    /// For a set whose characters have at most three bytes.
+    /// Asks the server for the table of a character set whose characters have at most three bytes.
     init(_ charset: String, _ session: MySQLSession) throws(ConnectorError) {
         let width: String = try session.row(
             "SELECT maxlen FROM information_schema.character_sets WHERE character_set_name = \(session.literal(charset))",
@@ -31,7 +31,7 @@ struct CharacterMap {
         }
     }
 
-    /// As in a query, a byte without a meaning becomes a question mark.
+    /// Appends `bytes` as UTF-8. As in a query, a byte without a meaning becomes a question mark.
     func append(_ bytes: UnsafeBufferPointer<UInt8>, to text: inout [UInt8]) {
         var index: Int = 0
         while index < bytes.count {

@@ -1,8 +1,8 @@
-/// What an `ALTER TABLE` in a binary log does. A clause is understood only if all of it has a form that is listed here.
-/// Any other clause is ``Clause/unknown``, and has the table copied again.
+/// Describes what an `ALTER TABLE` in a binary log does. A clause is understood only if all of it has a form that is
+/// listed here. Any other clause is ``Clause/unknown``, and causes a new copy of the table.
 struct LoggedAlteration {
     enum Clause {
-        /// It changes an option or a default, or adds an index or a constraint.
+        /// The clause changes an option or a default, or adds an index or a constraint.
         case keepsColumns
         case dropsIndex
         /// `value` is what the existing rows get, if that is certain.
@@ -12,9 +12,9 @@ struct LoggedAlteration {
         /// It defines a column anew as an `enum` or a `set`, in the same place and with the same name.
         case listsLabels(column: String, labels: [String], isNotNull: Bool)
         case addsPartitions(names: [String])
-        /// It moves rows between partitions, and the server loses none.
+        /// The clause moves rows between partitions, and the server loses no row.
         case movesRows
-        /// It drops or truncates partitions.
+        /// The clause drops or truncates partitions.
         case emptiesPartitions(names: [String])
         case unknown
     }
@@ -46,7 +46,7 @@ struct LoggedAlteration {
         "INDEX", "KEY", "UNIQUE", "FULLTEXT", "SPATIAL", "CONSTRAINT", "FOREIGN", "CHECK",
     ]
 
-    /// For `CREATE INDEX` and `DROP INDEX`.
+    /// Makes an alteration with one clause, for `CREATE INDEX` and `DROP INDEX`.
     init(only clause: Clause, isUnique: Bool, client: ClientSettings) {
         mayAddHiddenColumn = client.isMariaDB && isUnique
         clauses = [clause]
@@ -100,7 +100,7 @@ struct LoggedAlteration {
         return name == newName ? [labelList(of: name, rest)] : [.renamesColumn(from: name, to: newName), .unknown]
     }
 
-    /// Options may follow each other without commas.
+    /// Returns whether `item` consists only of harmless table options. Options may follow each other without commas.
     private static func hasOnlyHarmlessOptions(_ item: Tokens) -> Bool {
         var rest: Tokens = item.filter { $0.keyword != "=" }[...]
         while !rest.isEmpty {
@@ -191,11 +191,11 @@ struct LoggedAlteration {
         tokens.starts(with: ["VALUES", "LESS", "THAN"]) { $0.keyword == $1 }
     }
 
-    /// What follows a column's type.
+    /// The attributes that follow the type in a column's definition.
     private struct ColumnAttributes {
         var isNotNull = false
         var defaultValue: Constant?
-        /// Whether it has `FIRST` or `AFTER`.
+        /// Whether the definition has `FIRST` or `AFTER`.
         var hasPlace = false
 
         /// nil if there is any other attribute, or a default that is no plain constant.

@@ -1,4 +1,5 @@
-/// A statement in a binary log. It tells only which tables the statement may touch: their columns come from the catalogue.
+/// A statement in a binary log. It is parsed only to find the tables that it may touch, whose columns then come from
+/// the catalogue.
 struct LoggedStatement {
     private let tokens: [StatementToken]
     private let client: ClientSettings

@@ -2,7 +2,7 @@ internal import Actors
 internal import CMariaDB
 internal import Dataflow
 
-/// What the server's catalogue says.
+/// Queries of the server's catalogue.
 extension MySQLSession {
     static let noSuchTable: UInt32 = 1146
 

@@ -5,7 +5,7 @@ internal import Actors
 typealias GTIDs = [String: UInt64]
 
 extension GTIDs {
-    /// From `uuid:1-5:7:tag:1-3,…` or `0-1-5,…`, with any words around them.
+    /// Parses a list such as `uuid:1-5:7:tag:1-3,…` or `0-1-5,…`. Words around the list are ignored.
     init(listed text: String) {
         self = [:]
         for word in text.lowercased().split(whereSeparator: { !$0.isLetter && !$0.isNumber && !"-:_".contains($0) }) {
@@ -31,7 +31,8 @@ extension GTIDs {
     func has(_ others: GTIDs) -> Bool { others.allSatisfy { self[$0.key] ?? 0 >= $0.value } }
 }
 
-/// Positions are files and places. Their GTIDs find the same place in the log of another server, after a failover.
+/// Lets a source continue after a failover. A position is a file and an offset in one server's log, and its GTIDs
+/// identify the same point in the log of another server.
 extension MySQLSession {
     func endPosition(server: String) throws(ConnectorError) -> StreamPosition {
         // This has all origins, but may be older than the place.

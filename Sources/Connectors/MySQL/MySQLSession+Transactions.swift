@@ -1,6 +1,7 @@
 internal import Actors
 
-/// Only a user with the right `PROCESS` sees the statements and transactions of others.
+/// Lists the server's open transactions. Only a user with the right `PROCESS` sees the statements and transactions of
+/// others.
 extension MySQLSession {
     private static let statusStatement = "SHOW ENGINE INNODB STATUS"
 

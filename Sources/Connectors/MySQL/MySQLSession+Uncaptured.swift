@@ -3,7 +3,7 @@ internal import CMariaDB
 internal import Dataflow
 internal import Reading
 
-/// The changes of a table that a source would miss.
+/// Finds the kinds of changes to a table that a source would miss.
 extension MySQLSession {
     private static let lacksPrivilege: UInt32 = 1227
 

@@ -4,7 +4,8 @@ internal import CMariaDB
 internal import Dataflow
 internal import Glibc
 
-/// A connection to MySQL or MariaDB through libmariadb. The library reads no option files unless it is told to.
+/// The ``DatabaseSession`` for MySQL and MariaDB: a connection through libmariadb. The library reads no option files
+/// unless it is told to.
 final class MySQLSession: DatabaseSession {
     static let product: (connector: String, name: String, port: Int) = ("mysql", "MySQL", 3306)
     static let ownOptions: [ConnectorOption] = []
@@ -14,7 +15,7 @@ final class MySQLSession: DatabaseSession {
     let handle: UnsafeMutablePointer<MYSQL>
     private(set) var hasRefusedRow: Bool = false
 
-    /// It must run once, before any thread connects.
+    /// Initializes the library, which must happen once, before any thread connects.
     private static let isReady: Bool = mysql_server_init(0, nil, nil) == 0
 
     /// The library waits in this function, which notices a cancellation.
@@ -196,7 +197,7 @@ final class MySQLSession: DatabaseSession {
             ? "concat('x''', hex(\(name)), '''')" : "concat('''', replace(\(name), '''', ''''''), '''')"
     }
 
-    /// An index does not serve a comparison of rows.
+    /// Compares the columns one by one, because MySQL uses no index for a comparison of whole rows.
     func condition(_ columns: [RemoteColumn], isAfter: Bool, _ literals: [String]) -> String {
         var condition: String = ""
         for (column, literal) in zip(columns, literals).reversed() {
@@ -213,13 +214,13 @@ final class MySQLSession: DatabaseSession {
         "CAST(\(time) AS datetime(6)) - INTERVAL \(microseconds) MICROSECOND"
     }
 
-    /// A column without fractions may round up.
+    /// Returns the present time plus one second, because a column without fractions of a second may round up.
     func now(for column: RemoteColumn) -> String {
         (column.type == .timestamptz ? "now()" : "convert_tz(now(), '+00:00', @@global.time_zone)")
             + " + INTERVAL 1 SECOND"
     }
 
-    /// MySQL 9.6 has no `md5`.
+    /// The expression avoids `md5`, which MySQL 9.6 lacks.
     func hash(of fields: [TableBinding.Field]) -> String {
         let texts: [String] = fields.map { field in
             let name: String = quoted(field.remote.name)
@@ -313,7 +314,7 @@ final class MySQLSession: DatabaseSession {
 
     var hasMetDuplicate: Bool { [Self.duplicate, Self.severalRows].contains(mysql_errno(handle)) }
     var changedCount: Int { Int(truncatingIfNeeded: mysql_affected_rows(handle)) }
-    /// With it, texts are equal only if their bytes are.
+    /// The collation under which texts are equal only if their bytes are equal.
     private var exactCollation: String { isMariaDB ? "utf8mb4_nopad_bin" : "utf8mb4_0900_bin" }
 
     func standardSchema() -> String { access.database }

@@ -20,7 +20,7 @@ final class StatementEffects {
         return new
     }
 
-    /// Call it between two transactions.
+    /// Checks which partitions of the tables are empty. Call it only between two transactions.
     func probePartitions(of tables: CapturedTables) async throws(ConnectorError) {
         for table in tables.all {
             if table.trouble == nil, let remote: RemoteTable = table.remote {

@@ -127,7 +127,7 @@ struct StatementLexer {
         return rest.prefix(count)
     }
 
-    /// Returns false if a token follows, or nothing.
+    /// Skips a blank or a comment. Returns false if a token or the end of the statement comes next.
     private mutating func skipBlankOrComment() -> Bool {
         guard let first: UInt8 = rest.first else { return false }
         if isBlank(first) {

@@ -2,14 +2,15 @@ internal import Actors
 internal import Dataflow
 internal import Reading
 
-/// Writes rows as the commands that store them. A byte before those of a row says how many they are.
+/// Encodes rows as the Redis commands that store them. The commands of each row are preceded by one byte with their
+/// count.
 struct RedisCommands: RecordFormat {
     private let inner: any RecordFormat
-    /// With the prefix.
+    /// The template for a row's key, including the prefix.
     let key: RowTemplate
     let isHash: Bool
     private let valueColumn: Int?
-    /// In milliseconds.
+    /// How long a key lasts, in milliseconds.
     let expiry: [UInt8]?
     /// Why two rows may get the same key. Only a sink that a release up to 0.6.0 has created can have such a key.
     /// Its definition stays valid, but the sink stops.

@@ -2,7 +2,7 @@ internal import Actors
 internal import Dataflow
 internal import Reading
 
-/// Keeps each row under a key of Redis.
+/// The connector for Redis. Its sink (``RedisSink``) stores each row under a key, as a string or as a hash.
 struct RedisConnector: ConnectorKind {
     let outbound: OutboundAccess
 

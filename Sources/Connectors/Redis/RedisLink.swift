@@ -69,7 +69,7 @@ final class RedisLink: Sendable {
         return try await send(bytes, count: 1)
     }
 
-    /// For each command, all texts of its answer.
+    /// Sends the commands, and returns all texts of each command's answer.
     func answers(to commands: [[[UInt8]]]) async throws(ConnectorError) -> [[[UInt8]]] {
         guard !commands.isEmpty else { return [] }
         var bytes: [UInt8] = []
@@ -125,7 +125,7 @@ private final class Answers: ChannelInboundHandler {
     private let reader: UnsafeMutablePointer<redisReader>? = redisReaderCreate()
     private var missing: Int = 0
     private var promise: EventLoopPromise<Texts>?
-    /// nil unless they are wanted.
+    /// The texts of all answers, or nil if the caller does not want them.
     private var all: [[[UInt8]]]?
     private let ending: Ending
 

@@ -1,10 +1,10 @@
 internal import Actors
 internal import Dataflow
 
-/// Stores the rows of a batch in one transaction, together with a marker that says which batch Redis has.
+/// Stores the rows of a batch in Redis in one transaction, together with a marker that says which batch Redis has.
 ///
-/// The marker is watched. So a node that was replaced cannot write older rows over newer ones, and a Redis that has
-/// lost what it had confirmed is noticed.
+/// The transaction watches the marker's key. So a node that was replaced cannot write older rows over newer rows, and
+/// the sink notices if Redis has lost what it had confirmed.
 actor RedisSink: SinkTarget {
     /// What the log notes of a batch, and what the marker says.
     private struct Marker {
@@ -12,13 +12,13 @@ actor RedisSink: SinkTarget {
         var series: Substring
         var number: Int
         var slices: Int
-        /// How many of them Redis has.
+        /// How many of the batch's slices Redis has.
         var arrived: Int = 0
 
         var text: String { "\(series),\(number),\(slices),\(arrived)" }
     }
 
-    /// Its key is what makes a row's key in Redis.
+    /// The sink's definition. Its key has the columns that make up a row's key in Redis.
     private let sink: SinkDefinition
     private var findings: [String] = []
     private let commands: RedisCommands
@@ -26,7 +26,7 @@ actor RedisSink: SinkTarget {
     private let marker: String
     private let rowsMax: Int
     private var link: RedisLink?
-    /// Of the last batch that has arrived. nil if the log does not say.
+    /// The marker of the last batch that has arrived, or nil if the log does not say.
     private var last: Marker?
 
     private static let bytesMax: Int = 32 << 20
@@ -79,7 +79,7 @@ actor RedisSink: SinkTarget {
         return 0
     }
 
-    /// Only keys count that a row could get. A database is often shared.
+    /// Looks for keys of other writers. Only keys that a row could get count, because a Redis database is often shared.
     func foreignData() async throws(ConnectorError) -> String? {
         let pattern: [UInt8] = commands.key.chunks.flatMap { chunk -> [UInt8] in
             switch chunk {

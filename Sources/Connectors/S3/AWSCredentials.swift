@@ -4,10 +4,10 @@ internal import Foundation
 internal import NIOCore
 internal import NIOHTTP1
 
-/// The key that signs requests to AWS. It is read again before it expires.
+/// Provides the key that signs requests to AWS, and reads the key again before it expires.
 ///
-/// It comes from the one source that the operator names. Nothing is probed for, and no address of a metadata service is
-/// built in.
+/// The key comes from the one source that the operator names. No other source is probed, and no address of a metadata
+/// service is built in.
 actor AWSCredentials {
     struct Key: Sendable, Equatable {
         var id: String

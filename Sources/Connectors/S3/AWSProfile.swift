@@ -15,12 +15,12 @@ struct AWSProfile: Sendable {
         config = variables["AWS_CONFIG_FILE"] ?? variables["HOME"].map { $0 + "/.aws/config" }
     }
 
-    /// For messages.
+    /// The profile's name as messages show it.
     var description: String {
         "profile \"\(name)\" in " + [credentials, config].compactMap { $0 }.joined(separator: " or ")
     }
 
-    /// Its settings as the files have them now. Empty if they lack it.
+    /// Returns the profile's settings as the files have them now. The result is empty if the files lack the profile.
     func read() -> [String: String] {
         let sections = name == "default" ? [name, "profile default"] : ["profile \(name)"]
         return Self.settings(of: sections, in: config).merging(Self.settings(of: [name], in: credentials)) { $1 }

@@ -4,7 +4,7 @@ internal import Cluster
 internal import Foundation
 internal import Log
 
-/// AWS Signature Version 4.
+/// Signs requests with AWS Signature Version 4.
 package struct AWSSignature {
     private let key: AWSCredentials.Key
     private let time: String

@@ -1,6 +1,7 @@
 internal import Foundation
 
-/// Where statements may use the node's own identity at AWS, which also opens its snapshots and its log.
+/// Decides for which addresses statements may use the node's own identity at AWS. The use is restricted because that
+/// identity also opens the node's snapshots and its log.
 enum AmbientIdentity {
     private static let variable: String = "DATAPRISM_AWS_PLACES"
 

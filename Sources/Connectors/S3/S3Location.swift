@@ -10,10 +10,10 @@ internal import Synchronization
 /// The address is `s3://BUCKET/PREFIX`. Everything else comes from the variables and files that AWS's own tools read.
 package struct S3Location: Sendable {
     let bucket: String
-    /// Empty, or with a slash at its end.
+    /// The prefix of the objects' names. It is empty, or ends with a slash.
     let prefix: String
     private let scheme: String
-    /// With the port, if there is one.
+    /// The server's host, with the port if there is one.
     private let host: String
     /// The path of the bucket on that host, without a slash at its end.
     private let root: String
@@ -21,7 +21,7 @@ package struct S3Location: Sendable {
     let route: S3Route
     let credentials: AWSCredentials
 
-    /// By the environment, so that all who use a role share its key.
+    /// The credentials for each environment, so that all users of a role share its key.
     private static let chains = Mutex<[[String: String]: AWSCredentials]>([:])
 
     /// Where the key comes from for a request to any service.

@@ -12,7 +12,7 @@ struct S3Route: Hashable, Sendable {
     private let onlyAuthorities: String?
     private let moreAuthorities: String?
 
-    /// A client must not end before the process does.
+    /// The clients for each route. They are kept here because a client must not end before the process does.
     private static let clients = Mutex<[S3Route: HostClients]>([:])
 
     /// - Parameter usesTLS: whether the files of authorities must be readable now.
@@ -39,7 +39,7 @@ struct S3Route: Hashable, Sendable {
             authorization: url.user.map { .basic(username: $0, password: url.password ?? "") })
     }
 
-    /// The same without a proxy.
+    /// This route without its proxy.
     var direct: S3Route {
         var route = self
         route.proxy = nil

@@ -3,7 +3,8 @@ internal import Dataflow
 internal import Log
 internal import Reading
 
-/// With a key, a `ReplacingMergeTree` whose deletions are rows. Without one, a `MergeTree` that knows a repeated insert.
+/// A sink's table in ClickHouse. If the rows have a key, the table is a `ReplacingMergeTree`, in which a deletion is
+/// written as a row. Otherwise it is a `MergeTree` that recognises and drops a repeated insert.
 struct ClickHouseTable: VersionedStore {
     static let product: (connector: String, name: String, target: ConnectorOption) = (
         "clickhouse", "ClickHouse",
@@ -64,7 +65,7 @@ struct ClickHouseTable: VersionedStore {
         }
     }
 
-    /// The first three columns of each row.
+    /// Runs a query, and returns the first three columns of each row.
     @discardableResult private func query(_ statement: String) async throws(ConnectorError) -> [[String]] {
         try await Self.query(statement, server)
     }
@@ -78,7 +79,7 @@ struct ClickHouseTable: VersionedStore {
 
     // MARK: The table
 
-    /// Returns why the sink cannot write to it.
+    /// Reads the table's description. Returns the reason why the sink cannot write to the table, if there is one.
     private mutating func describe() async throws(ConnectorError) -> String? {
         let naming: String = "database = \(Self.literal(database)) AND table = \(Self.literal(name))"
         let columns: [[String]] = try await query(
@@ -163,7 +164,7 @@ struct ClickHouseTable: VersionedStore {
         )
     }
 
-    /// What a later input of the sink needs. The server cannot widen a key.
+    /// The alterations that the table needs for a later input of the sink. The server cannot widen a key.
     private var alterations: [String] {
         guard sink.input != nil, server.options.isOn(ConnectorOption.followColumns.name) else { return [] }
         return zip(sink.columns, types).compactMap { column, type in
@@ -289,7 +290,7 @@ struct ClickHouseTable: VersionedStore {
         return side
     }
 
-    /// Its tab-separated text has the escapes of PostgreSQL's `COPY`.
+    /// Reads all rows. The server's tab-separated text has the same escapes as PostgreSQL's `COPY`.
     private func scan(_ visit: @escaping ScannedSide.Visit) async throws(ConnectorError) {
         let columns: [ColumnSchema] = sink.columns.map { ColumnSchema(name: $0.name, type: $0.type) }
         var (values, fields): ([String], [TableBinding.Field]) = ([], [])

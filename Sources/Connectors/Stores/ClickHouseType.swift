@@ -1,7 +1,9 @@
 internal import Dataflow
 
-/// A type of ClickHouse, and its values in the format RowBinary. From text, the server would wrap, round and clamp values
-/// without a word. Here a value fits exactly, or is refused.
+/// A ClickHouse type, and the encoding of its values in the format RowBinary.
+///
+/// The sink does not send text, because the server would then silently wrap, round and clamp values. Here a value
+/// either fits exactly or is refused.
 indirect enum ClickHouseType: Sendable, Equatable {
     case string, uuid
     case integer(bytes: Int, isSigned: Bool)
@@ -16,7 +18,7 @@ indirect enum ClickHouseType: Sendable, Equatable {
     /// The years 1900 to 2299.
     private static let days: ClosedRange<Int> = -25_567...120_529
 
-    /// What holds the values of a column.
+    /// Returns the name of the ClickHouse type that holds the values of a column.
     static func name(for column: ColumnSchema) -> String {
         let names: [DataType: String] = [
             .boolean: "Bool", .smallint: "Int16", .integer: "Int32", .bigint: "Int64", .real: "Float32",
@@ -33,7 +35,7 @@ indirect enum ClickHouseType: Sendable, Equatable {
         return column.isNullable ? "Nullable(\(name))" : name
     }
 
-    /// nil for a type that cannot be written.
+    /// Parses a type's name. Returns nil for a type that the sink cannot write.
     init?(_ name: Substring) {
         let word: Substring = name.prefix { $0 != "(" }
         let inside: Substring = name.dropFirst(word.count + 1).dropLast()
@@ -61,7 +63,7 @@ indirect enum ClickHouseType: Sendable, Equatable {
         }
     }
 
-    /// Without `Nullable`.
+    /// This type without `Nullable`.
     var plain: ClickHouseType { if case .nullable(let inner) = self { inner } else { self } }
 
     /// Whether it has all values of the other, and more.
@@ -76,7 +78,7 @@ indirect enum ClickHouseType: Sendable, Equatable {
         }
     }
 
-    /// How many zeros make its default value.
+    /// The number of zero bytes that encode the type's default value.
     var emptyBytes: Int {
         switch self {
         case .string, .array: 1

@@ -2,7 +2,8 @@ internal import Actors
 internal import Dataflow
 internal import Reading
 
-/// Each row is a document, whose id is its key and whose external version is its batch's.
+/// A sink's index in OpenSearch. Each row is a document. The document's id is the row's key, and its external version
+/// is the version of the row's batch.
 struct OpenSearchIndex: VersionedStore {
     static let product: (connector: String, name: String, target: ConnectorOption) = (
         "opensearch", "OpenSearch", ConnectorOption("index", .text, "The index.", example: "index = 'products'")
@@ -179,7 +180,7 @@ struct OpenSearchIndex: VersionedStore {
             ending = Array(((version.map { #","version":\#($0),"version_type":"external_gte""# } ?? "") + "}}\n").utf8)
         }
 
-        /// An empty document deletes.
+        /// Adds a document to the request. An empty document deletes the document with this id.
         mutating func add(_ id: UnsafeRawBufferPointer, _ document: some Collection<UInt8>) {
             body += (document.isEmpty ? #"{"delete":{"_id":"# : #"{"index":{"_id":"#).utf8
             JSONFormat.appendString(id.assumingMemoryBound(to: UInt8.self), to: &body)
@@ -189,7 +190,7 @@ struct OpenSearchIndex: VersionedStore {
         }
     }
 
-    /// Returns why a document is refused.
+    /// Sends the request. Returns the reason if the server refuses a document.
     private func send(_ bulk: Bulk) async throws(ConnectorError) -> String? {
         let answer: StoreServer.Answer = try await server.ask(
             "POST", "\(index)/_bulk?filter_path=error,errors,items.*.error,items.*.status", bulk.body,

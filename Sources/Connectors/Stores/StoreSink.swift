@@ -2,7 +2,8 @@ internal import Actors
 internal import Dataflow
 internal import Log
 
-/// Writes a batch slice by slice, and notes each in the server's mark.
+/// The sink for a ``VersionedStore``. It writes a batch slice by slice, and records each slice in the ``StoreMarker``
+/// that the server keeps.
 actor StoreSink: SinkTarget {
     /// What the log keeps of a batch: its version, that of the batch before or 0, and the number of its slices.
     private struct Note {
@@ -24,7 +25,7 @@ actor StoreSink: SinkTarget {
     private var last: Int64?
     private var kept: (version: Int64, text: CachedText)?
 
-    /// About how much one request has.
+    /// The approximate size limits of one request.
     private static let (rowsMax, bytesMax): (Int, Int) = (50_000, 4 << 20)
     /// Versions are nanoseconds, at least so many apart. That leaves room for slices, and for others' edits of a row.
     private static let gap: Int64 = 1_000_000
@@ -76,7 +77,7 @@ actor StoreSink: SinkTarget {
         if part == nil { kept = nil }
     }
 
-    /// Where the batch goes on.
+    /// Returns the marker that says where writing the batch continues.
     private static func mark(for note: Note, after found: StoreMarker?) throws(ConnectorError) -> StoreMarker {
         if let found, found.version == note.version { return found }
         guard found?.version ?? 0 < note.version else {

@@ -2,8 +2,10 @@ internal import Actors
 internal import Dataflow
 internal import Reading
 
-/// A sink's table in a server without transactions. Each row has a version, and that of a key's highest counts. So a batch
-/// may be written twice, and a node that was replaced overwrites nothing (decision 83).
+/// A sink's table in a server without transactions, such as ClickHouse or OpenSearch.
+///
+/// Each row is written with a version, and for each key the row with the highest version counts. So a batch may safely
+/// be written twice, and a node that was replaced overwrites nothing (decision 83).
 protocol VersionedStore: Sendable {
     /// The name of the connector, the name of the product, and the option that names the table.
     static var product: (connector: String, name: String, target: ConnectorOption) { get }
@@ -50,13 +52,13 @@ struct StoreMarker: Sendable, Codable {
 
     var step: Int64 { version + Int64(arrived) }
 
-    /// What the mark of a sink is called.
+    /// Returns the name under which the server keeps a sink's marker.
     static func name(of sink: SinkDefinition, in table: String) -> String {
         "\(sink.plainName)-\(sink.id)-\(Origin(name: table).id)"
     }
 }
 
-/// Keeps a table of such a server equal to a sink's input.
+/// The connector for a ``VersionedStore``. Its sink keeps a table of the server equal to the sink's input.
 struct StoreConnector<Store: VersionedStore>: ComparingConnector {
     let outbound: OutboundAccess
 

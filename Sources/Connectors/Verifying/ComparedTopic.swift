@@ -3,7 +3,7 @@ internal import Dataflow
 internal import Log
 internal import Reading
 
-/// The last record of each key is a topic's row.
+/// Compares a table with a Kafka topic. The last record of each key counts as the topic's row for that key.
 extension KafkaConnector: ComparingConnector {
     /// How long reading may stand still, as at an open transaction.
     private static let stallMax: Duration = .seconds(30)

@@ -4,7 +4,8 @@ internal import Log
 internal import Reading
 internal import Synchronization
 
-/// Another side that computes no checksums, so that all of it is read. A hash of each key's last row stays in memory.
+/// The remote side of a comparison, for a system that cannot compute checksums and must therefore be read completely. A
+/// hash of each key's last row is kept in memory.
 struct ScannedSide: RemoteSide {
     /// Where rows are from. Those of one split come in order, and a higher rank is later.
     struct Location: Sendable {
@@ -24,11 +25,11 @@ struct ScannedSide: RemoteSide {
     var columns: [ColumnSchema]?
     var projection: @Sendable ([Delta]) -> [Delta] = { $0 }
     var wait: @Sendable () async throws(ConnectorError) -> Barrier? = { nil }
-    /// nil for a source.
+    /// Writes the differences to the remote side. It is nil for a source.
     var applyRepair: (@Sendable (_ differences: [Delta], _ epoch: Int64) async throws(ConnectorError) -> Void)?
 
     private struct Entry {
-        /// Of its values, which is odd, or else one of the two below.
+        /// The hash of the row's values, which is always odd, or else `removed` or `unknown`.
         var hash: UInt64
         var place: Location
 
@@ -124,7 +125,7 @@ struct ScannedSide: RemoteSide {
         return fold.state.withLock { exchange(&$0, with: ([:], [:], 0)) }
     }
 
-    /// nil if the old one stays.
+    /// Returns the entry that replaces `old`, or nil if `old` stays.
     private func entry(_ new: Entry, after old: Entry?) -> Entry? {
         guard let old, new.place.rank <= old.place.rank, new.place.split != old.place.split else { return new }
         guard new.place.rank == old.place.rank else { return nil }
@@ -151,7 +152,7 @@ extension ScannedSide {
         }
     }
 
-    /// For a source that looks at its input so often.
+    /// Makes the comparison wait for a source that checks its input at this interval.
     mutating func wait(for time: Duration) {
         wait = { () async throws(ConnectorError) in
             try await ConnectorError.sleep(for: time)
@@ -200,7 +201,7 @@ extension SlicedRows {
 }
 
 extension OptionError {
-    /// No further try mends an option.
+    /// Runs `body`, and turns an error in an option into a final error, because trying again cannot correct it.
     static func final<Value>(_ body: () throws(OptionError) -> Value) throws(ConnectorError) -> Value {
         do { return try body() } catch { throw ConnectorError(error.description, isFinal: true) }
     }

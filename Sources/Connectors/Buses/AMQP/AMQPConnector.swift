@@ -67,7 +67,7 @@ struct AMQPConnector: BusConnector {
     }
 }
 
-/// A split is a number and a queue's name. The name is empty for the source's own queue.
+/// The ``Bus`` for AMQP. A split is named by a number and a queue's name, which is empty for the source's own queue.
 private struct AMQPBus: Bus {
     let access: BrokerAccess
     let hasIDs: Bool

@@ -2,14 +2,14 @@ internal import Actors
 internal import CRabbitMQ
 internal import Dataflow
 
-/// Receives the messages of a queue. One acknowledgement stands for all before it.
+/// Receives the messages of an AMQP queue. One acknowledgement covers a message and all messages before it.
 final class AMQPConsumer: BusConsumer {
     private let link: AMQPLink
     private let queue: amqp_bytes_t
     private let messages: BusMessages
     /// Half of the prefetch, so that the broker sends the other half while the log syncs.
     private let batchMax: Int
-    /// Of the last message that was added, until it is acknowledged.
+    /// The delivery tag of the last message that was added, until that message is acknowledged.
     private var tag: UInt64?
     /// The body of a message of several frames.
     private var body: [UInt8] = []
@@ -17,7 +17,7 @@ final class AMQPConsumer: BusConsumer {
     private var isCancelled: Bool = false
     private(set) var backlog: Int64?
 
-    /// nil if the broker keeps the place.
+    /// The position in a stream queue, or nil if the broker keeps the position.
     private var stream: AMQPStream?
     /// The position then. It says that the queue was there, and may go on with the bindings that it has.
     var mark: [UInt8] = [2]
@@ -92,7 +92,7 @@ final class AMQPConsumer: BusConsumer {
         try link.check(amqp_basic_ack(link.state, AMQPLink.channel, tag, 1))
     }
 
-    /// The next frame of a message.
+    /// Reads the next frame of a message.
     private func rest(_ type: Int32) throws(ConnectorError) -> amqp_frame_t {
         var frame: amqp_frame_t = amqp_frame_t()
         var deadline: BrokerDeadline?
@@ -152,7 +152,7 @@ final class AMQPConsumer: BusConsumer {
     /// The end of the year 9999.
     private static let secondsMax: UInt64 = 253_402_300_800
 
-    /// Properties with a text count as headers.
+    /// Adds a message's headers. Properties that have a text count as headers, too.
     private func addHeaders(_ properties: amqp_basic_properties_t) {
         func add(_ name: StaticString, _ flag: Int32, _ value: amqp_bytes_t) {
             guard properties.has(flag) else { return }

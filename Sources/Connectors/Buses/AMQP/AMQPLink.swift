@@ -129,7 +129,7 @@ final class AMQPLink {
         return true
     }
 
-    /// The frames that were read are no longer used.
+    /// Lets the library free the frames that were read. They must not be used afterwards.
     func release() { amqp_maybe_release_buffers_on_channel(state, Self.channel) }
 
     private func handle(_ method: amqp_method_t) throws(ConnectorError) {

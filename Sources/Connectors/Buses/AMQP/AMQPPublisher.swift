@@ -10,7 +10,7 @@ final class AMQPPublisher: BusPublisher {
     private var properties: amqp_basic_properties_t = amqp_basic_properties_t()
     /// The broker has confirmed all messages up to this number.
     private var settled: UInt64 = 0
-    /// For each later one, whether it is confirmed. Confirms come in any order.
+    /// For each later message, whether the broker has confirmed it. Confirms come in any order.
     private var open: [Bool] = []
     private(set) var blamesMessage: Bool = false
 

@@ -3,9 +3,10 @@ internal import CRabbitMQ
 internal import CXXHash
 internal import Log
 
-/// A consumer's place in one of RabbitMQ's stream queues. The broker keeps none.
+/// A consumer's position in one of RabbitMQ's stream queues, for which the broker keeps no position.
 ///
-/// A stream has no identity. So reading begins with the last message that was read, which must still be the same.
+/// A stream has no id that would show that it was deleted and created again. So reading begins with the last message
+/// that was read, which must still be the same.
 struct AMQPStream {
     private let queue: String
     private var last: (offset: Int64, hash: UInt64)?

@@ -81,7 +81,7 @@ struct MQTTConnector: BusConnector {
     }
 }
 
-/// A split is a session, such as `2/3`: the third of three that share the subscriptions.
+/// The ``Bus`` for MQTT. A split is a session, such as `2/3`: the third of three that share the subscriptions.
 struct MQTTBus: Bus {
     let access: BrokerAccess
     let hasIDs: Bool
@@ -132,7 +132,7 @@ struct MQTTBus: Bus {
             into: messages)
     }
 
-    /// It gets retained messages, and copies of those that come while it waits.
+    /// Samples the retained messages, and copies of the messages that arrive while the call waits.
     func sample(_ count: Int, _ access: BrokerAccess, into messages: BusMessages) throws(ConnectorError) {
         let consumer: MQTTConsumer = try MQTTConsumer(
             try MQTTLink(access, id: Self.passingID), filters: filters.map(Self.unshared), at: nil, window: count,

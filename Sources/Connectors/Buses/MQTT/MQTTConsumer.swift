@@ -15,7 +15,7 @@ final class MQTTConsumer: BusConsumer {
     private let former: [String]
     private let dropped: [String]
 
-    /// MQTT cannot say how much waits.
+    /// The backlog is unknown, because MQTT does not say how many messages wait.
     let backlog: Int64? = nil
     /// The broker does not tell which filters a session has, so the position does.
     var position: [UInt8] {

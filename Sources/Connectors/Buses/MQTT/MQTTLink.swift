@@ -12,7 +12,7 @@ final class MQTTLink {
     private(set) var handle: OpaquePointer?
     let isVersion5: Bool
     private let address: String
-    /// nil until the broker has answered.
+    /// Whether the broker still had the client's session. The value is nil until the broker has answered.
     private(set) var hadSession: Bool?
     /// What the broker has said that ends the connection, and the library's last error.
     private var refusal: String?
@@ -66,7 +66,7 @@ final class MQTTLink {
         try check(status)
     }
 
-    /// It sends nothing, so what was not acknowledged stays so.
+    /// Destroying the client sends nothing, so unacknowledged messages stay unacknowledged.
     deinit { mosquitto_destroy(handle) }
 
     private static func link(_ pointer: UnsafeMutableRawPointer?) -> MQTTLink {

@@ -95,7 +95,7 @@ struct NATSConnector: BusConnector {
     }
 }
 
-/// A split is a subject.
+/// The ``Bus`` for NATS JetStream. Each subject is a split.
 struct NATSBus: Bus {
     let access: BrokerAccess
     let stream: String

@@ -11,11 +11,11 @@ final class NATSLink {
     /// The subject of answers that ``next(within:)`` reads.
     let inbox: String = "_INBOX.\(String(UInt128.random(in: 0...UInt128.max), radix: 36))"
     private let address: String
-    /// What the subjects of JetStream's requests begin with.
+    /// The prefix of the subjects for JetStream's requests.
     let api: String
     private var credentials: SecretFile?
 
-    /// JetStream's numbers of errors.
+    /// JetStream's error codes.
     static let (noConsumer, noMessage, noStream): (Int64, Int64, Int64) = (10_014, 10_037, 10_059)
 
     init(_ access: BrokerAccess) throws(ConnectorError) {
@@ -125,7 +125,7 @@ final class NATSLink {
         return natsMsgHeader_Get(message, name, &value) == NATS_OK ? value.map { String(cString: $0) } : nil
     }
 
-    /// As a JSON string.
+    /// Returns `text` as a JSON string.
     static func quoted(_ text: String) -> String {
         var (text, bytes): (String, [UInt8]) = (text, [])
         text.withUTF8 { JSONFormat.appendString($0, to: &bytes) }

@@ -13,7 +13,7 @@ final class NATSPublisher: BusPublisher {
     private let pattern: String
     private(set) var blamesMessage: Bool = false
 
-    /// The header with the id counts as payload.
+    /// The bytes reserved for the header with the message's id, which the server counts as payload.
     private static let headerBytes: Int = 128
     /// JetStream's number for a message beyond the stream's `max_msg_size`.
     private static let tooLarge: Int64 = 10_054

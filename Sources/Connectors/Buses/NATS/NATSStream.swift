@@ -5,7 +5,7 @@ internal import Foundation
 /// A stream of JetStream, as it was when the server was asked.
 struct NATSStream {
     let name: String
-    /// When it was made, as the server writes it.
+    /// When the stream was created, in the server's spelling.
     let created: String
     let first: Int64
     let last: Int64
@@ -15,7 +15,7 @@ struct NATSStream {
     let replacesMessages: Bool
     /// Whether it deletes messages because of their age, number or size.
     let hasLimits: Bool
-    /// nil unless it has exactly one.
+    /// The stream's subject if it has exactly one, and otherwise nil.
     let onlySubject: String?
 
     init(_ name: String, _ link: NATSLink) throws(ConnectorError) {

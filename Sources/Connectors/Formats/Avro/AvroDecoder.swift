@@ -59,7 +59,7 @@ final class AvroDecoder: VersionedDecoder {
         }
     }
 
-    /// As SQL writes it.
+    /// Returns a field's default value as SQL writes it.
     private func text(ofDefault json: JSONB, _ place: Int) throws -> String? {
         guard json.kind != .null else { return nil }
         let (node, type): (AvroSchema.Node, DataType) = (schema.nodes[place], schema.type(of: place))

@@ -117,11 +117,11 @@ final class AvroFile: Unpacker {
     }
 }
 
-/// Writes such a file, with a block for each chunk of rows.
+/// Writes Avro's container file, with one block for each chunk of rows.
 final class AvroPacker: RowPacker {
     private var header: [UInt8] = AvroFile.mark
 
-    /// The same rows must give the same file.
+    /// The sync marker between blocks. It is fixed, because the same rows must give the same file.
     private static let marker: [UInt8] = [
         0xD4, 0x7A, 0x9B, 0x15, 0xE2, 0x60, 0x3C, 0xAF, 0x81, 0x5E, 0xC7, 0x29, 0xF3, 0x4D, 0x96, 0xB8,
     ]

@@ -1,7 +1,8 @@
 internal import Actors
 internal import Dataflow
 
-/// An Avro schema, as a table of its types. Types name each other by their places, so they may be recursive.
+/// A parsed Avro schema, kept as a table of its types. Types refer to each other by their indexes in the table, so they
+/// may be recursive.
 struct AvroSchema {
     enum Kind: String {
         case null, boolean, int, long, float, double, bytes, string, record, array, map, fixed, union
@@ -19,7 +20,7 @@ struct AvroSchema {
     struct Node {
         var kind: Kind
         var meaning: Meaning = .plain
-        /// Of a `fixed`.
+        /// The size of a `fixed`, in bytes.
         var size: Int = 0
         /// Its fields, branches or symbols, or the one type of its items.
         var members: Range<Int> = 0..<0
@@ -43,9 +44,9 @@ struct AvroSchema {
     /// The nodes of strings that are documents.
     private var documents: Set<Int> = []
     private var named: [String: Int] = [:]
-    /// By member: the defaults of fields, as JSON.
+    /// The default of each field as JSON, by the index of its member.
     private(set) var defaults: [Int: [UInt8]] = [:]
-    /// By member: the name that a field has in the schema, and then its aliases.
+    /// The name of each field in the schema, followed by its aliases, by the index of its member.
     private(set) var writtenNames: [Int: [String]] = [:]
     private let wanted: Set<String>
 
@@ -175,7 +176,7 @@ struct AvroSchema {
         return nodes[node].kind == .union && branches.count == 1 ? branches[0].node : node
     }
 
-    /// None unless it is a record.
+    /// Returns the fields of a record, and no fields for any other type.
     func fields(of node: Int) -> [(name: String, node: Int)] {
         let record: Node = nodes[bare(node)]
         return (record.kind == .record ? members[record.members] : []).map { member in

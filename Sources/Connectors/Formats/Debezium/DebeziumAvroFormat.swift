@@ -69,7 +69,7 @@ private struct ChangeLayout: RowLayout {
     func writer(isMessages: Bool) -> any RowWriter { ChangeWriter(row.writer(isMessages: true)) }
 }
 
-/// As in JSON, a row that replaces the one with its key is a creation, too.
+/// Writes changes in Debezium's Avro. As in JSON, a row that replaces the row with its key is written as a creation.
 private final class ChangeWriter: RowWriter {
     private let values: any RowWriter
 

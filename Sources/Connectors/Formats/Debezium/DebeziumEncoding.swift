@@ -5,7 +5,7 @@ internal import Dataflow
 enum DebeziumEncoding: Equatable {
     /// There is no schema, so the column's type decides.
     case unknown
-    /// As a table reads it.
+    /// The value is already written as a table reads it.
     case plain
     /// Days since 1970, and a date that ends with `Z`.
     case days, isoDate
@@ -65,7 +65,7 @@ enum DebeziumEncoding: Equatable {
 }
 
 extension JSONB {
-    /// What `body` makes of a JSON text. nil if it is none.
+    /// Parses a JSON text, and returns what `body` makes of it. Returns nil if the text is not JSON.
     static func reading<Value>(_ text: [UInt8], _ body: (JSONB) -> Value) -> Value? {
         do throws(RowFailure) {
             let bytes = try text.withUnsafeBufferPointer { (text) throws(RowFailure) in try JSONBParser.parse(text) }

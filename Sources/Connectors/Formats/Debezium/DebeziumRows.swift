@@ -6,11 +6,11 @@ internal import Reading
 final class DebeziumRows {
     /// The row that was decoded last.
     private(set) var text: [UInt8] = []
-    /// Its columns whose values Debezium has left out.
+    /// The columns of the last row whose values Debezium has left out.
     private(set) var kept: [String] = []
 
     private let columns: [ColumnSchema]
-    /// Those that can keep their stored values.
+    /// The columns that can keep their stored values.
     private let keepable: Set<String>
     private let key: Set<String>
     /// False for a table whose first rows were not decoded. Its keys must go on finding these rows.
@@ -118,7 +118,7 @@ final class DebeziumRows {
         (30...200).contains(value.count) && marks.contains { value.lazy.filter { $0 > 0x20 }.elementsEqual($0) }
     }
 
-    /// nil if the record does not have the value.
+    /// Returns a field's value, or nil if the record does not have the value.
     private func available(_ field: JSONFields.Field, _ before: UnsafeRawBufferPointer?) -> UnsafeRawBufferPointer? {
         guard Self.isMark(field.value) else { return field.value }
         // A row before that has only the key has NULL in the other columns, and a large value is not NULL.

@@ -31,7 +31,7 @@ struct DebeziumValues {
     /// What stands for PostgreSQL's `infinity` and `-infinity`, in any unit.
     private static let (infinity, negativeInfinity): (Int64, Int64) =
         (9_223_372_036_825_200_000, -9_223_372_036_832_400_000)
-    /// The same for dates, in days.
+    /// The values that stand for PostgreSQL's infinite dates, in days.
     private static let (infiniteDate, negativeInfiniteDate): (Int64, Int64) = (-2_147_472_692, -2_147_472_691)
     /// Decimals that are no numbers, if decimals come as strings.
     private static let specialNumbers: [(sent: String, read: String)] = [

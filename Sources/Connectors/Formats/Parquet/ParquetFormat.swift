@@ -4,7 +4,8 @@ internal import Dataflow
 internal import Glibc
 internal import Reading
 
-/// Parquet files, through Arrow's library. That is large, so it is loaded when it is first needed.
+/// Reads and writes Parquet files through Arrow's library. The library is large, so it is loaded only when it is first
+/// needed.
 struct ParquetFormat: PackedFormat, PreparedFormat {
     let description: FormatDescription = FormatDescription(
         name: "parquet", title: "Parquet", help: "[Parquet](formats.md#parquet) files.", endings: [".parquet"],
@@ -59,7 +60,7 @@ private final class ParquetFile: Unpacker {
     private let library: dp_parquet
     private let reader: OpaquePointer?
     private var descriptor: Int32 = -1
-    /// The library keeps pointers into it.
+    /// This memory is allocated by hand, because the library keeps pointers into it.
     private var memory: UnsafeMutableBufferPointer<CChar> = .allocate(capacity: 0)
     private(set) var isWhole: Bool = false
     private(set) var columns: [ColumnSchema] = []

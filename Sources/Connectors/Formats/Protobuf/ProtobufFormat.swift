@@ -46,7 +46,7 @@ struct ProtobufFormat: SchemaFormat, SchemaWriting, PackedFormat {
         try compile(schema, isRegistered: isRegistered, table.options).reading(for: table)
     }
 
-    /// A file's imports are in its folder.
+    /// Compiles a schema. The imports of a schema file are looked up in that file's folder.
     private func compile(_ schema: SchemaText, isRegistered: Bool, _ options: [String: String]) throws(ConnectorError)
         -> ProtobufSchema
     {

@@ -12,13 +12,13 @@ final class ProtobufSchema: VersionedDecoder {
     struct Field: Sendable {
         let name: String
         let number: Int
-        /// Such as `int32`, or the full name of a message.
+        /// The field's type, such as `int32` or the full name of a message.
         let type: String
         let isRepeated: Bool
         let sql: DataType
     }
 
-    /// The library's parser has no limit of its own.
+    /// Limits on nesting and on imports, because the library's parser has no limit of its own.
     private static let (depthMax, importsMax): (Int, Int) = (30, 200)
 
     /// - Parameter message: the type's name. nil for the first one.

@@ -4,7 +4,7 @@ internal import Reading
 /// Why a record becomes a dead letter.
 struct RecordRefusal: CursorError {
     let message: String
-    /// Whether only its end is missing.
+    /// Whether the only problem is that the record ends too early.
     var isCut: Bool = false
 
     init(_ message: String) { self.message = message }
@@ -34,7 +34,7 @@ struct RecordRefusal: CursorError {
 typealias BinaryCursor = ByteCursor<UnsafeRawBufferPointer, RecordRefusal>
 
 extension BinaryCursor {
-    /// Seven bits in each byte, the lowest first.
+    /// Reads a variable-length integer, which has seven bits in each byte, the lowest bits first.
     mutating func unsigned() throws(RecordRefusal) -> UInt64 {
         var (value, shift): (UInt64, UInt64) = (0, 0)
         while shift < 64 {
@@ -46,18 +46,18 @@ extension BinaryCursor {
         throw RecordRefusal("it has a number of more than 64 bits")
     }
 
-    /// The same, with the sign in the lowest bit.
+    /// Reads a variable-length integer that has its sign in the lowest bit (zigzag encoding).
     mutating func signed() throws(RecordRefusal) -> Int {
         let value: UInt64 = try unsigned()
         return Int(truncatingIfNeeded: value >> 1 ^ (0 &- (value & 1)))
     }
 
-    /// Bytes behind their signed length.
+    /// Reads a signed length, and then that many bytes.
     mutating func counted() throws(RecordRefusal) -> UnsafeRawBufferPointer { try take(signed()) }
 }
 
 extension [UInt8] {
-    /// What ``BinaryCursor/unsigned()`` reads.
+    /// Appends a number in the form that ``BinaryCursor/unsigned()`` reads.
     mutating func append(unsigned number: UInt64) {
         var rest: UInt64 = number
         while rest >= 0x80 {

@@ -8,8 +8,8 @@ extension ConnectorOption {
         standard: "true")
 }
 
-/// Stops a sink before a batch with a value that would arrive as another one. The batch is not recorded yet, so the next
-/// try has the corrections since.
+/// Wraps a sink, and stops it before a batch with a value that the format would change. The batch is not recorded at
+/// that point, so the next try includes the corrections that were made meanwhile.
 struct ExactSink: SinkTarget {
     let sink: SinkDefinition
     let format: any RecordFormat

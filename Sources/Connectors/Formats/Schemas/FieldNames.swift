@@ -40,7 +40,7 @@ final class FieldNames {
         "The version of the registry's subject whose [names of fields](formats.md#renamed-fields) the columns have.",
         standard: "the newest when the source is created")
 
-    /// Names in versions before so many are not known.
+    /// The most versions that are considered. Names in older versions are not known.
     static let versionsMax: Int = 200
 
     init(

@@ -90,7 +90,7 @@ struct JSONSchemaFormat: SchemaWriting, DescribedFormat {
 }
 
 extension String {
-    /// With its quotes.
+    /// The text as a JSON string, including the quotes.
     var asJSON: String {
         var (own, text): (String, [UInt8]) = (self, [])
         own.withUTF8 { JSONFormat.appendString($0, to: &text) }

@@ -2,8 +2,9 @@ package import Actors
 package import Dataflow
 package import Reading
 
-/// A format whose records cannot be cut from the bytes of a file or request. These are unpacked to JSON lines first, as
-/// compressed text is. So its reader gets such lines whenever its input has a layout.
+/// A format, such as Avro or Parquet, whose records cannot simply be cut from the bytes of a file or request. The bytes
+/// are first unpacked to JSON lines, much as compressed text is decompressed. So the format's reader gets JSON lines
+/// whenever its input has a layout.
 package protocol PackedFormat: RecordFormat {
     func unpacker(of input: PackedInput, for table: TableSchema) throws(ConnectorError) -> any Unpacker
 }
@@ -15,7 +16,7 @@ package struct PackedInput {
         case memory([UInt8])
     }
 
-    /// For formats that must jump around.
+    /// The input as a whole, for formats that need random access.
     let whole: Whole
     /// For the others: fills a buffer with the next bytes, decompressed. Returns 0 at their present end.
     let read: (UnsafeMutableRawBufferPointer) throws(ConnectorError) -> Int
@@ -29,7 +30,7 @@ package protocol Unpacker: AnyObject {
     /// Whether the input may end here.
     var isWhole: Bool { get }
 
-    /// By the schema. Empty before the first lines.
+    /// The columns that the input's schema has. The list is empty before the first lines are made.
     var columns: [ColumnSchema] { get }
 }
 
@@ -57,7 +58,7 @@ struct PackedWindow {
     private var bytes: [UInt8] = []
     private var used: Int = 0
 
-    /// No block or message may be larger.
+    /// The size limit of a block or message.
     static let bytesMax: Int = 64 << 20
     /// About how many bytes of lines are made at once.
     static let linesBytes: Int = 256 << 10

@@ -17,7 +17,7 @@ protocol SchemaFormat: DescribedFormat {
 protocol MessageDecoder: AnyObject {
     func append(_ message: UnsafeRawBufferPointer, to text: inout [UInt8]) throws(RecordRefusal)
 
-    /// Those of the last message. Empty if it was no row, but a single value.
+    /// The columns of the last message. The list is empty if the message was a single value instead of a row.
     var columns: [ColumnSchema] { get }
 }
 
@@ -25,7 +25,7 @@ extension ConnectorOption {
     static let schema: ConnectorOption = ConnectorOption(
         "schema", .textOrFile, "The schema of messages without a registry: its text, or `file:PATH`.")
 
-    /// For sinks.
+    /// The option `schema_subject`, for sinks.
     static let subject: ConnectorOption = ConnectorOption(
         "schema_subject", .text, "The registry's subject.", standard: "the topic or the sink's name, and `-value`")
 }
@@ -167,7 +167,7 @@ final class SchemaReader: FetchingReader {
     /// The place of the key's column among the given ones.
     private let keyPlace: Int?
     private let readsKeys: Bool
-    /// By the registry's id, or nil for the table's own schema.
+    /// The decoder for each schema, by the registry's id. The key nil stands for the table's own schema.
     private var decoders: [Int32?: Result<any MessageDecoder, RecordRefusal>] = [:]
     /// The same for keys. A schema may serve both, but the versions of its subject decide the names of its fields.
     private var keyDecoders: [Int32?: Result<any MessageDecoder, RecordRefusal>] = [:]

@@ -15,7 +15,7 @@ struct SinkField: Sendable {
 
     let name: String
     let kind: Kind
-    /// Of its values, or of its elements if it is a list.
+    /// The type of the column's values, or of its elements if the column is a list.
     let type: DataType
     let isList: Bool
     let digits: NumericModifier
@@ -60,7 +60,7 @@ struct SinkField: Sendable {
         }
     }
 
-    /// A value of a kind with whole numbers.
+    /// Returns a value as an integer, for the kinds that are stored as whole numbers.
     static func integer(_ raw: UnsafeRawBufferPointer) -> Int {
         switch raw.count {
         case 1: Int(raw[0])
@@ -70,7 +70,7 @@ struct SinkField: Sendable {
         }
     }
 
-    /// A decimal without its point. nil for NaN.
+    /// Returns a decimal's digits as an integer without the point, or nil for NaN.
     func unscaled(_ raw: UnsafeRawBufferPointer, _ scratch: inout [UInt8]) -> Int128? {
         scratch.removeAll(keepingCapacity: true)
         TextFormat.append(type, raw, to: &scratch)
