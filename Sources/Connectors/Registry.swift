@@ -54,7 +54,7 @@ extension ConnectorRegistry {
             ])
     }
 
-    /// For checking statements and reading control records. A node needs one of its own, for its open topics.
-    /// Plug-ins must be loaded before its first use.
+    /// The registry for checking statements and reading control records. A node needs a registry of its own for its
+    /// open topics. Plug-ins must be loaded before the first use.
     package static let shared = standard()
 }

@@ -9,7 +9,7 @@ struct APIPages: Sendable {
     let options: OptionValues
 
     var paging: String { options.text("paging") ?? "" }
-    /// Each is a split. There is an empty one if the source names none.
+    /// The values of the option `parameters`. Each value is a split. A source that names none has one empty value.
     var parameters: [String] { options.text("parameters").map(BusSource.list) ?? [""] }
 
     private var pageParameter: String { options.text("page_parameter") ?? paging }

@@ -46,18 +46,19 @@ final class PolledSplit {
     private let pages: APIPages
     private let options: OptionValues
     private let messages: BusMessages
-    /// nil for JSON. Otherwise its records go to ``converted``, and not to ``messages``.
+    /// The reader for answers in a format other than JSON. Its records go to ``converted``, and not to ``messages``.
     private let files: AnswerFiles?
     private var converted: RecordSet = RecordSet()
     private let prefix: String
     private var place = Position()
-    /// By id: a hash of the record, and the value of the cursor's field. In a state, that is 1 if the last round lacked it.
+    /// For each record's id, a hash of the record and the value of the cursor's field. With `mode = 'state'`, the
+    /// second number is instead 1 if the last round lacked the record.
     private var seen: [String: [Int64]] = [:]
     private var silentSince: Int64? = WallClock.microseconds
     /// Without paging: the most records in one answer since a round last went back by the overlap.
     private var largestAnswer: Int = 0
 
-    /// Without the option `overlap`, a round goes back by so many seconds, or by so many ids.
+    /// The number of seconds, or of ids, by which a round goes back if the option `overlap` is not set.
     private static let standardOverlap: Int64 = 300
     /// The most empty pages that may follow each other.
     private static let emptyPagesMax: Int = 10_000
@@ -137,8 +138,8 @@ final class PolledSplit {
     /// The value from which this round asks.
     private var start: Int64? { floor.map { max($0, place.reached ?? .min) } }
 
-    /// It asks for one second or one id more, because APIs differ in whether they include the value itself. But the overlap
-    /// never leads back before `cursor_start`.
+    /// Returns the address of a round's first page. It asks for one second or one id more, because APIs differ in
+    /// whether they include the value itself. But the overlap never leads back before `cursor_start`.
     private func firstPage(_ home: URL) -> URL {
         guard let name: String = options.text("cursor_parameter") else { return home }
         var value: String? = options.text("cursor_start")

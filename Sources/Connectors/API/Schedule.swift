@@ -6,7 +6,7 @@ struct Schedule: Sendable {
     /// If both the day and the weekday are limited, one of them is enough.
     private let takesEither: Bool
 
-    /// nil for a text that is none, or that names no day which exists.
+    /// Returns nil if the text is not a schedule, or names no day that exists.
     init?(_ text: String) {
         let words: [Substring] = text.split(separator: " ")
         fields = zip(words, [0...59, 0...23, 1...31, 1...12, 0...7]).compactMap(Self.values)

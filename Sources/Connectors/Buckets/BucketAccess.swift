@@ -76,7 +76,7 @@ struct BucketAccess: Sendable {
 final class ScratchFile: Sendable {
     let descriptor: Int32
 
-    /// It opens the same file again.
+    /// A path that opens the same file again.
     var path: String { "/proc/self/fd/\(descriptor)" }
 
     init() throws(ConnectorError) {

@@ -8,7 +8,7 @@ internal import Reading
 /// A received message. Its pointers are valid only as long as the client library keeps the message.
 struct BusMessage {
     var body: UnsafeRawBufferPointer
-    /// Its routing key, topic or subject.
+    /// The message's routing key, topic or subject.
     var route: UnsafeRawBufferPointer
     /// The message's time, in microseconds since 1970.
     var time: Int64?

@@ -48,7 +48,7 @@ final class CapturedTable {
     var spooled: [PackedRecords] = []
     /// All records of a large transaction that was committed after those in ``rows``.
     var committed: [PackedRecords] = []
-    /// nil unless its rows are numbered, and the numbers are known.
+    /// The numbers of the table's rows. The value is nil unless the rows are numbered and the numbers are known.
     var numbers: RowNumbers?
     /// A copy of the state's, for the path of each row.
     var since: UInt64 = .max
@@ -111,7 +111,8 @@ final class CapturedTable {
         return hasCaughtUp && state != nil ? .live : nil
     }
 
-    /// Call it when chunks of other nodes were given up. Reading them again mends all but rows that they have revived.
+    /// Repairs the copy after chunks of other nodes were abandoned. Reading the chunks again corrects everything except
+    /// deleted rows that the chunks have brought back.
     func repairAfterLeases() {
         if state?.copy?.mayRevive == true || copy?.mayRevive == true { copyAgain(because: "") }
     }

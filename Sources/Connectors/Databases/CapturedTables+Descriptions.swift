@@ -4,7 +4,8 @@ internal import Log
 
 /// Compares the database's tables with their last descriptions, and follows what has changed.
 extension CapturedTables {
-    /// Those of these tables that have changed in the catalogue since the last call. The caller must look at them.
+    /// Returns the tables among `some` that have changed in the catalogue since the last call. The caller must examine
+    /// them.
     func changed(among some: [CapturedTable]) throws(ConnectorError) -> [CapturedTable] {
         guard !some.isEmpty else { return [] }
         let fingerprints: [String] = try stream.fingerprints(of: some.map(\.name))

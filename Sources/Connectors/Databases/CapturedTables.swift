@@ -186,7 +186,8 @@ final class CapturedTables {
         table.copyAgain(because: reason, isForNewColumns: isForNewColumns)
     }
 
-    /// For what may happen all the time: a copy that is under way ends first, or none ever would.
+    /// Schedules a new copy, for a cause that may occur all the time. A running copy finishes first, because otherwise
+    /// no copy would ever finish.
     func copyAgainSoon(_ table: CapturedTable, because reason: String) {
         guard table.canCopyAgain, table.state?.copy?.ends != nil else { return copyAgain(table, because: reason) }
         table.state?.copy?.repeats = true

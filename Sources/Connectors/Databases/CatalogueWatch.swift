@@ -25,7 +25,8 @@ final class CatalogueWatch {
     /// When a table is described although its fingerprint is the same, and how many were so far.
     private var descriptionDue: Instant = .now + descriptionInterval
     private var describedCount = 0
-    /// The same for the tables that get no changes. A right or a setting may mend them, and no stream tells of that.
+    /// When a table that gets no changes is next described. A new right or setting may repair such a table, and the
+    /// stream does not report that.
     private var retryDue: Instant = .now
     private var retriedCount = 0
     private var retries = Backoff(first: .milliseconds(500), most: routineInterval)

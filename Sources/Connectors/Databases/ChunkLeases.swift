@@ -16,7 +16,7 @@ final class ChunkLease: Sendable {
         let conditions: [String]
     }
 
-    /// It is appended together with the rows. A helper offers itself with the ticket 0.
+    /// A helper's answer, which is appended together with the rows. A helper offers its help with the ticket 0.
     struct Answer: Sendable, Codable {
         var ticket: UInt64 = 0
         var rowCount: Int = 0

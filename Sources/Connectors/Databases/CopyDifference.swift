@@ -44,7 +44,7 @@ private struct CopyComparison {
     /// The version of the table that serves. The task's table also has the columns that only another version has.
     private let serving: TableSchema
     private let task: SourceTask
-    /// For each partition.
+    /// The range of offsets that is compared in each partition.
     private let offsets: [Range<Int64>]
     private let copy: [PackedRecords]
     /// For each record of each chunk of the copy, whether the table has that row already.

@@ -94,7 +94,7 @@ struct DatabaseAccess: Sendable {
     static let connectTimeout: Duration = .seconds(10)
     /// How long a statement may go without a byte of its answer.
     static let silenceMax: Duration = .seconds(600)
-    /// The same for a stream, whose server sends heartbeats.
+    /// How long a stream may be silent. Its server sends heartbeats.
     static let streamSilenceMax: Duration = .seconds(60)
 }
 

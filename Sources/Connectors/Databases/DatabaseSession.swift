@@ -142,7 +142,7 @@ struct TargetTraits: Sendable {
     var selfReferences: [[String?]] = []
     /// The columns whose values the database computes with each write.
     var computed: [String] = []
-    /// For each column that takes different texts for equal, an expression that does not.
+    /// For each column that treats different texts as equal, an expression that compares the texts exactly.
     var exact: [String: String] = [:]
     /// For each column that rounds values, its type as `CAST` names it.
     var casts: [String: String] = [:]
@@ -188,7 +188,8 @@ protocol ChangeStream: AnyObject {
     func open(at position: StreamPosition?, server: String, willWait: (String) async throws(ConnectorError) -> Void)
         async throws(ConnectorError)
         -> String?
-    /// The same place in the log of this server, if that is a replica of the position's. Otherwise nil.
+    /// Translates a position of another server into this server's log. Returns nil unless this server is a replica of
+    /// the other.
     func find(_ other: StreamPosition, on server: String) throws(ConnectorError) -> StreamPosition?
     /// The position after the last transaction that was read.
     var position: StreamPosition { get }
@@ -203,7 +204,8 @@ protocol ChangeStream: AnyObject {
     func heldBytes() throws(ConnectorError) -> Int64?
     /// Whether the stream tells when a table is altered.
     var tellsAlterations: Bool { get }
-    /// For each table, a text that changes with whatever the stream does not tell. It is much cheaper than describing.
+    /// Returns a text for each table that changes with every alteration that the stream does not report. This is much
+    /// cheaper than describing the tables.
     func fingerprints(of names: [String]) throws(ConnectorError) -> [String]
     /// Since when the stream has given reason to ask for ``tablesWithoutIdentity()`` again. nil if it has given none.
     var keysInDoubtSince: ContinuousClock.Instant? { get }

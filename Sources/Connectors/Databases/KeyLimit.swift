@@ -8,7 +8,7 @@ enum KeyLimit {
     case number(most: UInt64)
     case characters(Int)
 
-    /// nil for a type that rounds values instead of refusing them.
+    /// Returns nil for a type that rounds values instead of refusing them.
     init?(_ column: ColumnSchema) {
         switch (column.type, column.modifier) {
         case (.smallint, _): self = .number(most: UInt64(Int16.max))

@@ -12,7 +12,8 @@ final class KeySteps {
             /// The hash does not tell the whole row, as when the record keeps values of the key's former row.
             case uncertainPut
             case delete
-            /// It deletes the rows whose records lie below ``Step/offset`` in its partition, whatever their keys.
+            /// The record deletes the rows whose records lie below ``Step/offset`` in its partition, whatever their
+            /// keys.
             case sweep
         }
 
@@ -28,7 +29,7 @@ final class KeySteps {
 
     /// A share has at most about so many keys, which take some 100 bytes each while they are compared.
     private static let keysPerShare: Int = 1_000_000
-    /// So many steps of a share go to the file together.
+    /// The number of a share's steps that are written to the file together.
     private static let stepsPerChunk: Int = 2048
 
     private let spool = RecordSpool()

@@ -123,7 +123,8 @@ struct NewColumns: Sendable, Equatable, Codable {
         }
     }
 
-    /// For a database whose statements tell these values, by the names of the columns in capitals.
+    /// Notes the values of new columns, for a database whose logged statements show them. The keys of `values` are the
+    /// columns' names in capitals.
     mutating func learn(_ values: [String: String?]) {
         for (place, new) in columns.enumerated() where !new.isKnown {
             guard let value: String? = values[new.name.uppercased()] else { continue }

@@ -16,7 +16,7 @@ struct PollingSource: SplitSource {
         var server: String
         /// The highest value at the start of the last pass. nil in the first pass, which reads all rows.
         var passed: String?
-        /// The same for the pass that is under way, and its last row.
+        /// The highest cursor value of the running pass. The next property has that pass's last row.
         var highest: String?
         var after: [String]?
         /// Where our partitions ended before the first pass.
@@ -50,11 +50,11 @@ struct PollingSource: SplitSource {
     }
 
     private static let name: String = "poll"
-    /// So many rows of the overlap are known, and not appended again.
+    /// The most rows of the overlap that are remembered, so that they are not appended again.
     private static let knownMax: Int = 1 << 20
     /// Rows without a cursor are read in each pass, if there are fewer than this.
     private static let nullsMax: Int = 10_000
-    /// So many of the highest numbers may be far too high without hiding later changes.
+    /// The number of highest cursor values that may be far too high without hiding later changes.
     private static let outliersMax: Int = 10
     /// A pass over all rows waits so long for the transactions that are open. After a slower one, all rows are read again.
     private static let transactionTimeout: Duration = .seconds(2)

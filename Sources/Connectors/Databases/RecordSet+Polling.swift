@@ -16,7 +16,7 @@ extension RecordSet {
         return included
     }
 
-    /// The same records in sets that the log can store as one batch each.
+    /// These records, divided into sets that the log can store as one batch each.
     var chunks: [RecordSet] {
         guard bytes.count > RecordSpool.memoryBytes else { return [self] }
         var chunks: [RecordSet] = [RecordSet()]

@@ -25,7 +25,8 @@ extension RemoteColumn {
         return "\(upstream.kind.rawValue)(\(SQLSpelling.quoted(upstream.name, by: "'")))" + brackets
     }
 
-    /// The same as ``schema(isKey:)``, but an address stays one for a column of that type, which holds all its values.
+    /// Returns what ``schema(isKey:)`` returns, except that an address keeps its type if `own` has that type, which
+    /// holds all its values.
     func schema(isKey: Bool = false, readInto own: ColumnSchema) -> ColumnSchema {
         ownType == own.modifier && own.modifier?.isAddress == true ? foundSchema(isKey: isKey) : schema(isKey: isKey)
     }

@@ -20,7 +20,7 @@ struct RemoteColumn: Sendable, Equatable, Codable {
     var stamp: String?
     /// The texts of an `enum` or a `set`, if ``declared`` does not spell them exactly.
     var labels: [String]?
-    /// For a column of PostgreSQL: see ``ownType``.
+    /// The ``ownType`` of a PostgreSQL column.
     var postgresOwnType: TypeModifier?
 
     /// The database may allow NULL later, and leaves out large values. So only a key needs a value.

@@ -65,13 +65,13 @@ final class RowEncoder {
     var removesFormerRows: Bool = false
     /// The keys whose newest rows were refused. The set is up to date right after records were taken.
     var refused = RefusedKeys()
-    /// nil unless the records are for a table with a key.
+    /// Validates the rows. It is nil unless the records are for a table with a key.
     private var validator: RowValidator?
     private var keyFields: [Int] = []
     var labels = KnownLabels()
     /// The records before this position have been validated.
     private var judged: Position = (0, 0)
-    /// By the number of a record that the table refuses: the records that take its place when it is taken.
+    /// The records that replace each refused record when the records are taken, by the refused record's index.
     private var substitutes: [Int: RecordSet] = [:]
 
     /// A position between two records: the number and the size of the records before it.

@@ -96,7 +96,8 @@ final class RowNumbers {
         key.map { RecordMarker.isMarked($0) && $0.elementsEqual(RecordMarker.key([.truncate])) } == true
     }
 
-    /// The same records with their keys. A deletion comes with its whole row. Rows that do not fit become dead letters.
+    /// Returns the records with their keys added. A deletion must come with its whole row. Rows that do not fit become
+    /// dead letters.
     func number(_ records: RecordSet, _ fields: [TableBinding.Field]) -> RecordSet {
         var (numbered, text): (RecordSet, [UInt8]) = (RecordSet(), [])
         var hashes: IndexingIterator<[UInt128?]> = Self.hashes(of: records, fields).makeIterator()
@@ -118,7 +119,8 @@ final class RowNumbers {
         return numbered
     }
 
-    /// Of the typed values, because a query and a database's log may spell them differently.
+    /// Hashes the rows' typed values instead of their texts, because a query and a database's log may spell a value
+    /// differently.
     private static func hashes(of records: RecordSet, _ fields: [TableBinding.Field]) -> [UInt128?] {
         var (hashes, text): ([UInt128?], [UInt8]) = (Array(repeating: nil, count: records.count), [])
         let values: RecordSet = RecordSet(

@@ -12,8 +12,8 @@ struct TableBinding: Sendable, Equatable, Codable {
     private(set) var table: RemoteTable
     /// The id of the database's column, by the name that ours has in records. It is ``gone`` for one that was dropped.
     private var ids: [String: Int] = [:]
-    /// For a database that does not number its columns: what it calls each of ours at the stream's position. Its
-    /// catalogue may be several statements ahead.
+    /// The database's name for each of our columns at the stream's position, if the database does not number its
+    /// columns. Its catalogue may be several statements ahead of that position.
     private var names: [String: String]?
     /// Whether the database has ever kept our key unique. If not, the user vouches for it.
     var wasUnique: Bool?

@@ -72,7 +72,7 @@ final class TableCopy {
         if recentBytes > bytesMax { giveUp() }
     }
 
-    /// For a transaction that is too large to be remembered. The chunks that have not seen it are read again.
+    /// Handles a transaction that is too large to be remembered: the chunks that have not seen it are read again.
     func miss(id: UInt32, end: UInt64) {
         guard chunks.first?.progress.cut?.snapshot.sees(id, end) != true else { return }
         hasDeletions = true
@@ -169,7 +169,7 @@ final class TableCopy {
         (chunks, recent, recentBytes, hasForgotten, hasDeletions) = ([], [], 0, true, false)
     }
 
-    /// nil unless the key is one whole number, far from overflowing.
+    /// Returns the key as a number, or nil unless the key is a single integer that is far from overflowing.
     private static func number(_ key: [String]?, _ order: [RemoteColumn]) -> Int? {
         guard order.count == 1, order[0].family.hasSuffix("int") || order[0].family == "integer" else { return nil }
         return key.flatMap { Int($0[0].filter { $0 != "'" }) }.flatMap { $0.magnitude < 1 << 61 ? $0 : nil }
@@ -193,7 +193,7 @@ final class TableCopy {
     struct Rows: Sendable {
         /// The records of a chunk that is a part of the table, divided into their partitions.
         var batch: TaskBatch = TaskBatch()
-        /// Those of a second copy, or of a table that is one chunk: in memory, and on disk.
+        /// The records of a second copy, or of a table that is a single chunk. `spooled` has those on disk.
         var records: RecordSet = RecordSet()
         var spooled: [PackedRecords] = []
         /// Whether another node appends the records instead of this one.

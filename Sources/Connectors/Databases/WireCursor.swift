@@ -55,7 +55,7 @@ struct WireCursor {
     @inline(__always)
     mutating func little(_ count: Int) -> UInt64 { read { cursor throws(Truncated) in try cursor.little(count) } ?? 0 }
 
-    /// The same for a count of at most four bytes.
+    /// Reads a number of at most four bytes.
     @inline(__always)
     mutating func length(_ count: Int) -> Int { Int(truncatingIfNeeded: little(count)) }
 

@@ -34,7 +34,7 @@ struct FileClassifier {
 
     /// The real paths of the allowed folders. nil allows all.
     private let folders: [String]?
-    /// nil outside of a node, where nothing is its own.
+    /// The identities of the node's own files and folders, or nil outside of a node.
     private let own: Set<Identity>?
     private let secrets: Set<Identity>
     private var verdicts: [String: Verdict] = [:]

@@ -12,9 +12,9 @@ struct FilePosition: Codable, Sendable, Equatable {
     var mark = FileFingerprint()
     /// The mark's hash after the first record. nil if it was not kept.
     var first: UInt64?
-    /// Of a followed file, hashes of its first and last records. nil if they were not kept.
+    /// Hashes of a followed file's first and last records, or nil if they were not stored.
     var samples: RecordSamples?
-    /// Of a followed file, hashes of records from all its parts. nil if they were not kept.
+    /// Hashes of records from all parts of a followed file, or nil if they were not stored.
     var spread: SpreadSamples?
     /// The number of the file's device, or 0 if it was not stored.
     var device: UInt64 = 0
@@ -45,8 +45,8 @@ struct FilePosition: Codable, Sendable, Equatable {
         isFollowed ? Origin(name: "\(inode) \(first ?? 0)") : Origin(id: UInt64(place + 1))
     }
 
-    /// Of several tasks, the one that follows a text is chosen by its first record, which no rotation changes. These
-    /// are the texts of one task.
+    /// Returns the positions of the files that one task follows. A file's first record decides its task, because no
+    /// rotation changes that record.
     static func followed(_ positions: [FilePosition], by share: TaskShare, partitionCount: Int) -> [FilePosition] {
         positions.compactMap { position in
             guard let first: UInt64 = position.first else { return nil }

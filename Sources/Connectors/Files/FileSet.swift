@@ -40,11 +40,11 @@ package final class FileSet {
     /// Followed files of other tasks, by path: how each was when that was found, and when that was.
     private var foreign: [String: (file: FoundFile, since: ContinuousClock.Instant)] = [:]
 
-    /// So many files are open at most. The process needs most of its descriptors for other things.
+    /// The most files that are open at once. The process needs most of its descriptors for other things.
     private static let openMax: Int = min(max(Int(getdtablesize()) / 16, 2 * deletedMax), 1024)
     /// How many missing files are remembered.
     private static let pastMax = 100
-    /// So many deleted files stay open at most, in case their writers go on.
+    /// The most deleted files that stay open in case their writers go on.
     private static let deletedMax: Int = 32
     /// A file may look like a copy of another one. It waits this long for the other one to be truncated or removed, or
     /// for more data of its own.
@@ -155,7 +155,8 @@ package final class FileSet {
         return ((isOneSequence ? 1 : 0)..<partitionCount).map { ($0, RecordSet(marks: [.end(.unnamed)])) }
     }
 
-    /// Of files that are read once, all are known. Followed ones are not announced, because more may come at any time.
+    /// Announces the files of a source that reads once, since all of them are known. Followed files are not announced,
+    /// because more may come at any time.
     private func announce() {
         guard !options.isFollowed, !exchange(&isAnnounced, with: true) else { return }
         for place in positions.indices where share.has(positions[place].partition) {

@@ -27,7 +27,7 @@ struct FileText {
         return try other.open().pass(to: cursor.mark) == .same
     }
 
-    /// The same for a longer text of which only samples are left.
+    /// Returns whether this text is the beginning of a longer former text, of which only samples are left.
     func isBeginning(of former: FilePosition) throws(ConnectorError) -> Bool {
         guard let samples: RecordSamples = former.samples, let spread: SpreadSamples = former.spread else {
             return false

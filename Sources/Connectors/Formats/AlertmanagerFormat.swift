@@ -42,7 +42,8 @@ struct AlertmanagerFormat: RecordFormat {
 
         func packer() -> (any RowPacker)? { Packer() }
 
-        /// Each row begins with a comma. A row is removed long after it was resolved, which is no news.
+        /// Appends a row, preceded by a comma. A removal is not worth sending, because a row is removed long after its
+        /// alert was resolved.
         func append(_ columns: [Column], row: Int, isRemoved: Bool, to bytes: inout [UInt8]) {
             guard !isRemoved, places.count == AlertmanagerFormat.columns.count else { return }
             let own: [Column] = places.map { columns[$0] }

@@ -5,7 +5,8 @@ package import Actors
 package struct PostTargets: Sendable, Equatable {
     /// `host` or `host:port`, where `*.example.com` stands for all hosts below it; empty for all servers but those that ``refusal(of:)`` names.
     private let named: Set<String>
-    /// Only users of this machine reach the node, so they reach the machine's other ports, too.
+    /// Whether sinks may post to the node's own machine. That is harmless if only users of this machine reach the node,
+    /// because they can reach the machine's other ports anyway.
     private let allowsOwnMachine: Bool
 
     package static let standard = PostTargets()

@@ -13,7 +13,8 @@ package struct Webhook: Sendable, Equatable {
 
     /// What a signed push says about itself.
     package struct Delivery: Sendable {
-        /// The same for each try of the sender, and at most 128 bytes. nil if the sender has none.
+        /// The delivery's id, which is the same for each try of the sender and has at most 128 bytes. It is nil if the
+        /// sender gives no id.
         package var key: String?
         /// Slack tries an address with a text that must come back. That is no record.
         package var challenge: String?
@@ -169,7 +170,7 @@ package struct Webhook: Sendable, Equatable {
         return Delivery(key: "webhook." + Data(hash).base64EncodedString(), payload: payload)
     }
 
-    /// nil unless the body is a form with the field `payload`.
+    /// Returns the field `payload` of a form, or nil if the body is not such a form.
     private static func payload(ofForm body: [UInt8]) -> [UInt8]? {
         let name: String.UTF8View = "payload=".utf8
         guard body.starts(with: name) else { return nil }

@@ -12,7 +12,7 @@ final class RecordSorter {
         let lengths: RecordSet.Lengths
 
         static let size: Int = MemoryLayout<Header>.size
-        /// Of the header, the key and the value.
+        /// The size of the header, the key and the value together.
         var recordSize: Int { Self.size + Int(max(lengths.key, 0)) + Int(max(lengths.value, 0)) }
     }
 

@@ -26,7 +26,7 @@ final class FolderCatalog: IcebergCatalog {
     private let writes: Bool
 
     private static let hint: String = "metadata/version-hint.text"
-    /// So many former versions stay for readers that have just found one.
+    /// The number of former versions that are kept for readers that have just found one of them.
     private static let formerMax: Int = 5
     private static let bytesMax: Int = 64 << 20
 

@@ -158,7 +158,7 @@ struct IcebergAccess: Sendable {
 
     var name: String { options.text("table") ?? options.text("folder") ?? options.text("path") ?? "" }
     var takesVendedKey: Bool { options.isOn("vended_credentials") }
-    /// That service names the buckets, and cleans them up.
+    /// Whether the catalog is Amazon S3 Tables, which names the buckets and cleans them up itself.
     var isS3Tables: Bool { options.text("signing_name") == "s3tables" }
     /// The AWS region, or nil if nothing names a region.
     var region: String? {

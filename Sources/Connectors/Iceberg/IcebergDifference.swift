@@ -27,7 +27,7 @@ final class IcebergDifference {
         var values: [Scope: EqualityDeletes] = [:]
     }
 
-    /// The same snapshots always give the same parts. Those that go come first.
+    /// The parts of the difference, with the removed rows first. The same snapshots always give the same parts.
     private(set) var parts: [Part] = []
     private let table: IcebergTable
     /// The delete files of the old snapshot, and those of the new snapshot.

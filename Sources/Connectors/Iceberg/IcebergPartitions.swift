@@ -131,7 +131,7 @@ struct IcebergPartitions {
         }
     }
 
-    /// The same partition, in the one form that is written and compared.
+    /// Returns the partition in the canonical form in which partitions are written and compared.
     func written(_ partition: IcebergFile.Partition) throws -> IcebergFile.Partition {
         guard !partition.values.isEmpty else { return partition }
         let members: [String: JSONTree] = partition.values.withUnsafeBytes { JSONTree(json: JSONB($0)) }.members

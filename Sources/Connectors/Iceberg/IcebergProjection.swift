@@ -11,7 +11,7 @@ struct IcebergProjection {
     private(set) var names: [Int: String] = [:]
     /// The values of the fields that the file lacks, unless they are NULL.
     private(set) var constants: [String: JSONTree] = [:]
-    /// For the fields whose type has changed since the file was written, by their places.
+    /// The conversions for the fields whose type has changed since the file was written, by the fields' indexes.
     private var conversions: [Int: (JSONTree) -> JSONTree] = [:]
     /// The constant values, encoded as members of a row's JSON object.
     private var ending: [UInt8] = []
@@ -154,7 +154,7 @@ struct IcebergProjection {
         }
     }
 
-    /// nil unless the file is partitioned by the field itself.
+    /// Returns the field's value from the file's partition, or nil unless the file is partitioned by the field itself.
     private static func partitionValue(of field: JSONTree, in file: IcebergFile, _ table: IcebergTable) throws
         -> JSONTree?
     {

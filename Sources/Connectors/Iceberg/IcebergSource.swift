@@ -15,7 +15,8 @@ struct IcebergSource: SplitSource {
         /// Where that goes on: the number of a ``Part``, and a position in its file.
         var part: Int = 0
         var row: Int = 0
-        /// For a copy into a table with a key: where its partitions ended before. Older rows go when it is complete.
+        /// The end offsets of the source's partitions before a copy into a table with a key. Older rows are removed
+        /// when the copy is complete.
         var ends: [Int64]?
         /// The numbers of the fields that columns were first read from, so that they may be renamed.
         var ids: [String: Int] = [:]

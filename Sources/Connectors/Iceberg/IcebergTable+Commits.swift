@@ -9,7 +9,7 @@ extension IcebergTable {
         var removed: Set<String> = []
         /// Whether all rows stay as they are.
         var isCompaction: Bool = false
-        /// They go into the table's properties, and into the snapshot's summary.
+        /// Values that are written into the table's properties and into the snapshot's summary.
         var marks: [String: JSONTree] = [:]
         /// Fields of the table's owner, which stay although nothing is written to them.
         var foreign: [JSONTree] = []
@@ -27,7 +27,8 @@ extension IcebergTable {
 
     private var nextSequence: Int { (metadata["last-sequence-number"].integer ?? 0) &+ 1 }
 
-    /// For a file of the next snapshot. Its name has that snapshot's sequence number, and no other snapshot ever adds it.
+    /// Returns a path for a file of the next snapshot. The name has that snapshot's sequence number, and no other
+    /// snapshot ever adds the file.
     private func newPath(in folder: String, _ ending: String) -> String {
         func digits(_ number: Int, _ count: Int) -> Substring {
             String(number & (1 << 48 - 1) | 1 << 48, radix: 16).suffix(count)
@@ -195,7 +196,7 @@ extension IcebergTable {
         return all
     }
 
-    /// So many of the newest snapshots, and more if the table's settings ask for them.
+    /// Returns the newest `count` snapshots, or more if the table's settings ask for more.
     func history(atLeast count: Int) -> [JSONTree] {
         func setting(_ name: String) -> Int? {
             metadata["refs"]["main"][name].integer

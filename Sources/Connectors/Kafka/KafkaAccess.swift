@@ -160,7 +160,7 @@ struct KafkaAccess: Sendable {
         }
     }
 
-    /// Each is `[PROTOCOL://]HOST[:PORT]`, with brackets around an address of IPv6.
+    /// Checks the brokers' addresses. Each is `[PROTOCOL://]HOST[:PORT]`, with brackets around an IPv6 address.
     private func checkBrokers() async throws(LogError) {
         for broker in brokers.split(whereSeparator: { $0 == "," || $0 == " " }) {
             let address: Substring =

@@ -39,7 +39,8 @@ final class KafkaCopy {
     private static let wait: Duration = .milliseconds(250)
     /// How often to look for new partitions while no record comes.
     private static let partitionsInterval: Duration = .seconds(10)
-    /// The same for a task without partitions. The watermark does not wait for it, so a new partition must be announced soon.
+    /// How often a task without partitions looks for new partitions. The watermark does not wait for such a task, so a
+    /// new partition must be announced soon.
     private static let firstPartitionInterval: Duration = .seconds(1)
 
     static func share(of bytes: Int, among partitions: Int) -> Int {

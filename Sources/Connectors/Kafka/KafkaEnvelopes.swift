@@ -74,7 +74,8 @@ struct KafkaEnvelopes {
         all.append(envelope)
     }
 
-    /// As a source has written them. What is no object becomes one header with the name `value`.
+    /// Reads a row's headers, in the form in which a source writes them. A value that is not an object becomes one
+    /// header with the name `value`.
     private mutating func headers(in column: Column, row: Int) -> [KafkaHeader] {
         text.removeAll(keepingCapacity: true)
         JSONFormat.append(column, row: row, to: &text)

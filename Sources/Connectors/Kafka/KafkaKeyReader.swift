@@ -56,7 +56,8 @@ struct KafkaKeyReader {
             ? (wanted + former).map { Array($0.utf8) } : []
     }
 
-    /// The same records, in which each key with one value is a text for `key_column`, or else a record.
+    /// Returns the records with converted keys. A key with a single value becomes a text for `key_column`, or else a
+    /// record.
     mutating func withReadableKeys(_ records: RecordSet) -> RecordSet {
         guard let column else { return records }
         var isNeeded: Bool = format != nil

@@ -26,13 +26,15 @@ struct KafkaMerge {
     private let dropsOlderRecords: Bool
     /// The records that wait to be merged, with one queue for each partition.
     private var queues: [Queue] = []
-    /// By the hash of a key, its last record in the present backlog. When `recent` is full, it replaces `earlier`.
+    /// The last record of each key in the present backlog, by the key's hash. When `recent` is full, it replaces
+    /// `earlier`.
     private var recent: [UInt64: Stamp] = [:]
     private var earlier: [UInt64: Stamp] = [:]
 
     private static let recentKeysMax: Int = 390_000
 
-    /// nil for a table without a primary key. `partitionCount` is that of the table's copy in the log.
+    /// Returns nil for a table without a primary key. `partitionCount` is the number of partitions of the table's topic
+    /// in the log.
     init?(_ table: TableSchema, partitionCount: Int) {
         guard !table.primaryKey.isEmpty else { return nil }
         placement = KeyPlacement(table, partitionCount: partitionCount)

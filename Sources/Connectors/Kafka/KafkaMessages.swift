@@ -54,7 +54,8 @@ package final class KafkaMessages {
     private let escapesHeaders: Bool
     private var keys: KafkaKeyReader
     private let declined: DeclinedColumns
-    /// For a topic with a primary key that is read in place, unless its reading rules keep the row of a refused record.
+    /// Finds the refused records of a topic that has a primary key and is read in place. It is nil for other topics,
+    /// and if the reading rules keep the row of a refused record.
     let refusals: KafkaRefusals?
 
     package init(_ schema: TableSchema, _ format: any RecordFormat) {

@@ -49,7 +49,8 @@ actor KafkaTopicOutput: KafkaOutput {
     private var found: [String] = []
     private var partitionCount: Int = 1
 
-    /// Of all sinks that write to the cluster. A producer's newest mark stands for its older ones.
+    /// The partition with the marks of all sinks that write to the cluster. A producer's newest mark replaces its older
+    /// marks.
     private static let marks = TopicPartition("_dataprism.sinks", 0)
     /// A deleted mark stays known for a year, because a backup may still name its producer.
     private static let settingsOfMarks: [String: String] = [

@@ -26,7 +26,7 @@ package struct KafkaPosition: Equatable, Sendable {
         return Array(([id ?? "-"] + sentinels + others.compactMap(\.self)).joined(separator: " ").utf8)
     }
 
-    /// Without bytes, it stands for a table that has read nothing.
+    /// Parses a stored position. If `bytes` is nil, the position is that of a table that has read nothing.
     package init(_ bytes: [UInt8]?, identity: [UInt8]?) throws(ConnectorError) {
         let fields = String(decoding: bytes ?? Array("1".utf8), as: UTF8.self).split(separator: " ").map { Int64($0) }
         guard fields.first == 1, fields.allSatisfy({ $0 != nil }) else {
@@ -56,7 +56,7 @@ package struct KafkaPosition: Equatable, Sendable {
         }
     }
 
-    /// The same for some partitions, all of which it has.
+    /// Moves the positions of the partitions in `cursors`, all of which this position must already have.
     mutating func move(to cursors: [KafkaCursor], before merge: KafkaMerge?) {
         var read: [KafkaReadPosition] = places
         for cursor in cursors {

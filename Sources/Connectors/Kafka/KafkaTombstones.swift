@@ -11,7 +11,7 @@ struct KafkaTombstones {
     private let continues: Bool
     private var hasTold: Bool = false
 
-    /// nil unless the table has a key, and its topic is known to be compacted.
+    /// Returns nil unless the table has a key and its topic is known to be compacted.
     init?(of table: TableSchema, _ metadataClient: KafkaConsumer) async throws(ConnectorError) {
         guard !table.primaryKey.isEmpty else { return nil }
         let settings: [String: String]

@@ -18,7 +18,8 @@ final class BinlogEvents {
     private var checksumBytes: Int = 0
     /// Whether the transaction is one statement, without `BEGIN`.
     private var isAlone: Bool = false
-    /// By the number that the log gives a table. The bytes are those of its last map.
+    /// The readers of each table's rows, by the number that the log gives the table, with the bytes of its last table
+    /// map event.
     private var maps: [UInt64: (bytes: [UInt8], routes: [BinlogValues])] = [:]
     private var version: Int = -1
     /// The rows of XA transactions that wait for their decision, and the name of the open one.

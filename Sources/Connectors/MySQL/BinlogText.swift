@@ -38,7 +38,8 @@ enum BinlogText {
         IntegerText.append(day, width: 2, to: &text)
     }
 
-    /// From the top: 13 × year + month, then 5 bits of day, 17 of the clock and 24 of microseconds.
+    /// Appends a packed date and time. From the highest bits down, it has 13 × year + month, 5 bits of day, 17 bits of
+    /// clock time and 24 bits of microseconds.
     static func append(datetime packed: Int, digits: Int?, to text: inout [UInt8]) {
         let date: Int = max(packed, 0) >> 41
         appendDate(year: (date >> 5) / 13, month: (date >> 5) % 13, day: date & 31, to: &text)
@@ -47,7 +48,8 @@ enum BinlogText {
         append(time: packed & (1 << 41 - 1), digits: digits, to: &text)
     }
 
-    /// From the top: hours, 6 bits of minutes, 6 of seconds and 24 of microseconds.
+    /// Appends a packed time. From the highest bits down, it has the hours, 6 bits of minutes, 6 bits of seconds and 24
+    /// bits of microseconds.
     static func append(time packed: Int, digits: Int, to text: inout [UInt8]) {
         if packed < 0 { text.append(UInt8(ascii: "-")) }
         let clock: Int = Int(packed.magnitude >> 24)
@@ -136,7 +138,8 @@ enum BinaryJSON {
         return length
     }
 
-    /// Its count and size, an entry for each key, and one for each value. Places count from its beginning.
+    /// Appends an object or array. Its binary form has a count and a size, an entry for each key, and an entry for each
+    /// value. Offsets count from the container's beginning.
     private static func appendContainer(
         _ value: inout WireCursor, isObject: Bool, width: Int, depth: Int, to text: inout [UInt8]
     ) {

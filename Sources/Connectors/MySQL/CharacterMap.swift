@@ -3,7 +3,8 @@ internal import Actors
 /// Converts text of a MySQL character set to UTF-8, with a table that the server itself provides. Libraries differ from
 /// the server in some characters, and a key must be spelled in the same way by a query and by the binary log.
 struct CharacterMap {
-    /// By a character's one or two bytes. Those of three begin with 0x8F, and follow under their other two. −1 for none.
+    /// The Unicode scalar for each character of one or two bytes, or −1 if there is none. Characters of three bytes
+    /// begin with 0x8F, and are in the table's second half, under their other two bytes.
     private var scalars: [Int32] = Array(repeating: -1, count: 2 << 16)
 
     /// Asks the server for the table of a character set whose characters have at most three bytes.

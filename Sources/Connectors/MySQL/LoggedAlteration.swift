@@ -9,7 +9,7 @@ struct LoggedAlteration {
         case addsColumn(name: String, value: Constant?)
         case dropsColumn(name: String)
         case renamesColumn(from: String, to: String)
-        /// It defines a column anew as an `enum` or a `set`, in the same place and with the same name.
+        /// The clause redefines a column as an `enum` or a `set`, in the same position and with the same name.
         case listsLabels(column: String, labels: [String], isNotNull: Bool)
         case addsPartitions(names: [String])
         /// The clause moves rows between partitions, and the server loses no row.

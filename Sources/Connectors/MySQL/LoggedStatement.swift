@@ -99,7 +99,8 @@ struct LoggedStatement {
         }
     }
 
-    /// nil unless it is an `ALTER TABLE` of this table, or creates or drops one of its indexes.
+    /// Returns what the statement does to `table`, or nil unless it is an `ALTER TABLE` of that table, or creates or
+    /// drops one of its indexes.
     func alteration(of table: RemoteTable) -> LoggedAlteration? {
         var rest: ArraySlice<StatementToken> = tokens[...]
         if rest.skip("ALTER") {

@@ -31,8 +31,8 @@ final class StatementEffects {
         }
     }
 
-    /// For rows that have changed without events that can be read. That may happen all the time, so a copy that is under way
-    /// ends first.
+    /// Schedules a new copy of a table whose rows have changed without readable events. That may happen all the time,
+    /// so a running copy finishes first.
     func copyAgainSoon(_ table: CapturedTable, because reason: String, _ tables: CapturedTables) {
         emptyPartitions(of: table).forget()
         tables.copyAgainSoon(table, because: reason)

@@ -3,7 +3,8 @@ internal import Dataflow
 
 /// What a capture means for the owner of a PostgreSQL database. `CREATE SOURCE` and `CHECK CONNECTOR` say so.
 extension PostgresSession {
-    /// For a new source, or without columns for all that `CREATE SOURCES` makes. nil if it has no key to lose, or is polled.
+    /// Returns the notice for a new source. A table without columns stands for all sources that `CREATE SOURCES` makes.
+    /// Returns nil if the source has no key that it could lose, or is polled.
     @Sendable static func notice(of table: TableSchema) -> String? {
         guard table.options["cursor"] == nil else { return nil }
         guard !table.columns.isEmpty else { return lostKeyNotice(nil) }

@@ -24,7 +24,8 @@ extension PostgresSession {
         ).map { RemoteTable(schema: $0[0] ?? "", name: $0[1] ?? "") }
     }
 
-    /// As of one moment. A rewrite whose new file came in one description, and its new column in the next, would look harmless in both.
+    /// Describes a table as of a single moment. Otherwise one description could have a rewrite's new file and the next
+    /// its new column, and the rewrite would look harmless in both.
     func describe(_ name: String) throws(ConnectorError) -> RemoteTable? {
         guard PQtransactionStatus(handle) != PQTRANS_IDLE else {
             try query("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY")

@@ -145,7 +145,7 @@ final class PostgresSession: DatabaseSession {
         try query(bytes: Array(statement.utf8))
     }
 
-    /// The same for a statement in the session's `client_encoding`.
+    /// Runs a statement whose bytes are already in the session's `client_encoding`.
     @discardableResult func query(bytes: [UInt8]) throws(ConnectorError) -> [[String?]] {
         code = nil
         guard !bytes.contains(0) else { throw access.failure("a text has a zero byte") }

@@ -60,7 +60,8 @@ extension PostgresStream {
         binding.partitions = facts
     }
 
-    /// It leaves out the partitions that are gone. nil if the server refuses, as when one is locked.
+    /// Inspects partitions, and leaves out those that are gone. Returns nil if the server refuses, as it does when a
+    /// partition is locked.
     private func inspect(_ ids: [String], of table: RemoteTable) throws(ConnectorError) -> [String: Inspection]? {
         guard !ids.isEmpty else { return [:] }
         // The access method 2 is the heap. Other methods may keep their rows elsewhere.

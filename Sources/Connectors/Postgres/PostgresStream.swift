@@ -11,7 +11,8 @@ final class PostgresStream: ChangeStream {
     private let own: String
     /// The user's own. nil if this stream keeps two: `own` for all changes, and `inserts`.
     private let publication: String?
-    /// For tables without an identity. If their updates were published, the server would refuse them.
+    /// The publication for tables without a replica identity, which publishes only inserts. If their updates were
+    /// published, the server would refuse these updates.
     private var inserts: String { own + "_inserts" }
     private var sender: PostgresSession?
     private(set) lazy var decoder = PgOutput(session)

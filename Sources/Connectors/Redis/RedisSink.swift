@@ -8,7 +8,7 @@ internal import Dataflow
 actor RedisSink: SinkTarget {
     /// What the log notes of a batch, and what the marker says.
     private struct Marker {
-        /// The same for all batches since the sink first wrote all rows.
+        /// A name that all batches share since the sink first wrote all rows.
         var series: Substring
         var number: Int
         var slices: Int

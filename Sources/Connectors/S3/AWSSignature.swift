@@ -32,7 +32,8 @@ package struct AWSSignature {
             (scope + [text]).reduce(Array("AWS4\(key.secret)".utf8)) { SHA256.code(of: Array($1.utf8), key: $0) })
     }
 
-    /// Those of a request. The names of `first` must sort before `host`. With an empty key, it is not signed.
+    /// Returns the headers of a request. The names in `first` must sort before `host`. With an empty key, the request
+    /// is not signed.
     func headers(
         _ method: String, host: String, path: String, query: String, body: UnsafeRawBufferPointer,
         first: [(String, String)] = []
@@ -52,7 +53,7 @@ package struct AWSSignature {
         ]
     }
 
-    /// nil unless the text has the name of one of Amazon's servers.
+    /// Returns the region in `address`, or nil unless the address names one of Amazon's servers.
     static func region(in address: String) -> String? {
         address.firstMatch(of: /\.([a-z]+(?:-[a-z]+)+-\d+)\.(?:vpce\.)?amazonaws\.com/).map { String($0.1) }
     }

@@ -21,7 +21,7 @@ actor StoreSink: SinkTarget {
     private var store: any VersionedStore
     /// What messages call the target, such as `the index products`.
     private let title: String
-    /// Of the last batch. nil if the log does not say.
+    /// The version of the last batch, or nil if the log does not say.
     private var last: Int64?
     private var kept: (version: Int64, text: CachedText)?
 

@@ -40,7 +40,7 @@ struct ScannedSide: RemoteSide {
         let state: Mutex<(entries: [UInt64: Entry], rows: [UInt64: Delta], count: Int)> = Mutex(([:], [:], 0))
     }
 
-    /// So many keys are compared in one pass. They take about 250 MB.
+    /// The most keys that one pass compares. That many take about 250 MB.
     private static let keysMax: Int = 4 << 20
 
     init(key: [Int], scan: @escaping Scan) { (comparison, self.scan) = (RowComparison(key: key), scan) }

@@ -104,7 +104,8 @@ final class AMQPConsumer: BusConsumer {
         return frame
     }
 
-    /// It reads the frames itself, because the library would copy each part of a message.
+    /// Adds a delivered message. The function reads the frames itself, because the library would copy each part of a
+    /// message.
     private func add(_ delivery: amqp_basic_deliver_t) throws(ConnectorError) {
         let header: amqp_frame_t = try rest(AMQP_FRAME_HEADER)
         let size: UInt64 = header.payload.properties.body_size

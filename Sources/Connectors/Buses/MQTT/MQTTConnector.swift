@@ -87,7 +87,7 @@ struct MQTTBus: Bus {
     let hasIDs: Bool
     let hasLastingPositions: Bool = false
 
-    /// For a client without a session. All brokers take ids of up to 23 letters and digits.
+    /// A random id for a client without a session. All brokers accept ids of up to 23 letters and digits.
     static var passingID: String { "dataprism" + String(UInt64.random(in: 0...UInt64.max), radix: 36) }
 
     private static func id(_ split: BusSplit) -> String { "dp\(split.token)x\(split.name.prefix { $0 != "/" })" }

@@ -114,7 +114,8 @@ final class MQTTLink {
         throw failure(refusal ?? logged ?? String(cString: mosquitto_strerror(status)))
     }
 
-    /// Call it before ``awaitAnswers(while:)``: later, sending it could also acknowledge messages.
+    /// Subscribes to `filter`. Call it before ``awaitAnswers(while:)``, because sending the request later could also
+    /// acknowledge messages.
     func subscribe(_ filter: String) throws(ConnectorError) {
         var number: Int32 = 0
         let options: Int32 = isVersion5 ? Int32(MQTT_SUB_OPT_SEND_RETAIN_NEW.rawValue) : 0
@@ -122,7 +123,7 @@ final class MQTTLink {
         asked[number] = filter
     }
 
-    /// As for ``subscribe(_:)``.
+    /// Ends a subscription. The same rule about the time of the call applies as for ``subscribe(_:)``.
     func unsubscribe(_ filter: String) throws(ConnectorError) {
         var number: Int32 = 0
         try check(mosquitto_unsubscribe(handle, &number, filter))

@@ -11,7 +11,7 @@ final class MQTTPublisher: BusPublisher {
     private var refused: Int32?
     private(set) var blamesMessage: Bool = false
 
-    /// So many messages wait in the library at most. It looks through them for each new one.
+    /// The most messages that may wait in the library, which searches all of them for each new message.
     private static let openMax: Int = 200
 
     init(_ access: BrokerAccess) throws(ConnectorError) {

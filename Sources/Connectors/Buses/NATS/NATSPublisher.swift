@@ -7,7 +7,7 @@ final class NATSPublisher: BusPublisher {
     private let link: NATSLink
     private let payloadMax: Int
     private var open: Int = 0
-    /// Those of the messages since the last confirm, each with a zero byte behind it.
+    /// The subjects of the messages since the last confirm, each followed by a zero byte.
     private var subjects: [UInt8] = []
     /// The sink's subject, with `*` for the parts that rows fill in.
     private let pattern: String

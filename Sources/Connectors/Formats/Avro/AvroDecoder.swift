@@ -51,7 +51,7 @@ final class AvroDecoder: VersionedDecoder {
 
     func fields(in version: any VersionedDecoder) -> [SchemaField] { version.fields }
 
-    /// nil for null, and for a default that does not fit its type.
+    /// Converts a default value. Returns nil for null, and for a default that does not fit its type.
     private func datum(_ json: JSONB, _ node: Int) -> Datum? {
         do { return try text(ofDefault: json, node).map { try TextFormat.parse($0, as: schema.type(of: node)) } } catch
         {

@@ -22,9 +22,10 @@ struct AvroSchema {
         var meaning: Meaning = .plain
         /// The size of a `fixed`, in bytes.
         var size: Int = 0
-        /// Its fields, branches or symbols, or the one type of its items.
+        /// The type's fields, branches or symbols, or the single type of its items.
         var members: Range<Int> = 0..<0
-        /// Of a union: whether it has several branches that are not null, and whether several of them are objects.
+        /// Whether a union has several branches that are not null. The next property says whether several of them are
+        /// objects.
         var isMixed: Bool = false
         var hasSeveralObjects: Bool = false
     }
@@ -39,7 +40,7 @@ struct AvroSchema {
     private(set) var members: [Member] = []
     private(set) var texts: [UInt8] = []
     private(set) var root: Int = 0
-    /// By node: what Kafka Connect has noted about it, as members of a JSON object.
+    /// Kafka Connect's annotations of each node, as members of a JSON object.
     private(set) var connectNotes: [Int: String] = [:]
     /// The nodes of strings that are documents.
     private var documents: Set<Int> = []

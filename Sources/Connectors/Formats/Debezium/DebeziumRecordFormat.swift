@@ -36,7 +36,7 @@ private final class DebeziumReader: RecordReader {
     private let truncates: Bool
     /// Whether a column is named like the mark of a deletion. In a change with an operation, it is only a column.
     private let hasMarkColumn: Bool
-    /// They decode the values of rows and of keys. nil if the table takes values as they are.
+    /// The decoders for the values of rows and of keys. They are nil if the table takes values as they are.
     private let rows: DebeziumRows?
     private let keys: DebeziumRows?
     private var fields = JSONFields()

@@ -38,7 +38,7 @@ struct ParquetFormat: PackedFormat, PreparedFormat {
         ExactSink(sink: sink, format: self, target: try target(self))
     }
 
-    /// It stays loaded. A library that is installed later is found without a restart.
+    /// Loads the library, which then stays loaded. A library that is installed later is found without a restart.
     fileprivate static func library() throws(ConnectorError) -> dp_parquet {
         guard let handle: UnsafeMutableRawPointer = dlopen("libdataprism-parquet.so", RTLD_NOW | RTLD_NODELETE),
             let table: UnsafeMutableRawPointer = dlsym(handle, DP_PARQUET_SYMBOL)

@@ -59,7 +59,7 @@ struct ProtobufLayout: RowLayout {
         }
     }
 
-    /// nil unless the field can hold every value of the column.
+    /// Returns how to encode a column into a field, or nil unless the field can hold every value of the column.
     private static func encoding(_ kind: SinkField.Kind, _ type: String) -> Encoding? {
         switch (kind, type) {
         case (_, "string"): .text

@@ -18,7 +18,8 @@ package struct PackedInput {
 
     /// The input as a whole, for formats that need random access.
     let whole: Whole
-    /// For the others: fills a buffer with the next bytes, decompressed. Returns 0 at their present end.
+    /// Fills a buffer with the next decompressed bytes, for formats that read in order. Returns 0 at the present end of
+    /// the input.
     let read: (UnsafeMutableRawBufferPointer) throws(ConnectorError) -> Int
 }
 

@@ -169,7 +169,8 @@ final class SchemaReader: FetchingReader {
     private let readsKeys: Bool
     /// The decoder for each schema, by the registry's id. The key nil stands for the table's own schema.
     private var decoders: [Int32?: Result<any MessageDecoder, RecordRefusal>] = [:]
-    /// The same for keys. A schema may serve both, but the versions of its subject decide the names of its fields.
+    /// The decoders for keys. A schema may serve both keys and values, but the versions of its subject decide the names
+    /// of its fields.
     private var keyDecoders: [Int32?: Result<any MessageDecoder, RecordRefusal>] = [:]
     private var last: (id: Int32?, decoder: any MessageDecoder)?
     private var value: [UInt8] = []
