@@ -12,7 +12,7 @@ package final class ColdDisk: Sendable {
         package var compactedBytes: Int = 0
         /// The compactions that run now.
         package var compactions: Int = 0
-        /// Of the files that are open now.
+        /// The size of the files that are open now.
         package var bytes: Int = 0
         /// The memory of their filters and indexes.
         package var indexBytes: Int = 0
@@ -37,10 +37,10 @@ package final class ColdDisk: Sendable {
     private let whenFull: @Sendable (String) -> Void
     private let state: Mutex<Counters> = Mutex(Counters())
     private let opened: Mutex<[String: Opened]> = Mutex([:])
-    /// It writes stores anew.
+    /// The queue of jobs that rewrite whole stores.
     let rewrites = BackgroundQueue()
 
-    /// So many compactions run beside the workers.
+    /// The most compactions that run in the background at once.
     static let compactionsMax: Int = 2
     private static let own: Mutex<ColdDisk?> = Mutex(nil)
 

@@ -19,9 +19,10 @@ final class ColdFiles: Sendable {
     private let disk: ColdDisk
     private let state: Mutex<State> = Mutex(State())
 
-    /// So many runs of about one size become one.
+    /// The number of runs of similar size that one compaction merges.
     private static let fanIn: Int = 4
-    /// With so many files that wait, the worker compacts them itself. That slows it down to what the disk can take.
+    /// Once this many files wait, the worker compacts them itself. That slows the worker down to what the disk can
+    /// take.
     private static let waitingMax: Int = 16
     /// Bytes go to the disk in steps of this size. The log's syncs may have to wait for such a step.
     private static let unsyncedBytesMax: Int = 8 << 20

@@ -3,7 +3,7 @@
 final class ColdKeyStates {
     /// Has the rows of the CPU's second table, whose last column is the time of the timer.
     let store: ColdStore
-    /// It is made when it is first needed, because a snapshot has only the states.
+    /// The store of timers. It is built when it is first needed, because a snapshot has only the states.
     private var timers: ColdStore? { store.copies.first }
     /// A lower bound for the times of all timers.
     private var earliest: Int64 = .min

@@ -13,13 +13,14 @@ final class ColdOperator: Operator {
     /// For each port. Within a key, insertions come first: so the rows up to any point would be a valid epoch.
     private var waiting: [Int: ColdStore] = [:]
     private var large: LargeKeys?
-    /// Of an aggregate: its large keys have taken rows, and have not told their results yet. These may be as large.
+    /// For an aggregate, the large keys that have taken rows but have not emitted their results yet. The results may be
+    /// as large as the keys.
     private var unflushed: LargeKeys?
     /// nil if others read the stores in each epoch, or if a key's values are stored apart from it.
     let hot: HotKeys?
     /// Set only if this operator replaces an upsert; see ``UpsertOperator/reader``.
     weak var reader: TableRows?
-    /// So many rows bring about ``ColdVersion/batchBytes`` of state.
+    /// The number of rows in a batch, chosen so that their state takes about ``ColdVersion/batchBytes``.
     private var batchRows: Int = 256
     /// Where the search for expired state goes on, the rows that have come since its last step, and those stored then.
     private var sweep: (next: UInt64, rows: Int, stored: Int) = (0, 0, .max)

@@ -16,7 +16,7 @@ package final class ColdRows {
     private struct Change {
         let epoch: Int64
         let before: ColdVersion
-        /// The same of the indexes that were complete.
+        /// The versions, before this change, of the indexes that were complete.
         var indexes: [SortKey: ColdVersion] = [:]
         var rows: [Delta] = []
         /// The rows that have found no room in memory.
@@ -93,7 +93,7 @@ package final class ColdRows {
 
     func version(asOf epoch: Int64) -> ColdVersion { history.first { $0.epoch > epoch }?.before ?? store.version }
 
-    /// It may change ``slotBits``.
+    /// Reading this property may change ``slotBits``.
     var slotEnd: Int32 {
         while slotBits < 30, store.vnodeRowsMax > 2 << slotBits / VNode.count { slotBits += 2 }
         return 1 << Int32(slotBits)

@@ -6,7 +6,7 @@ internal import Synchronization
 package protocol ColdSource: Sendable {
     /// Whether the file has all its bytes.
     var isComplete: Bool { get }
-    /// These bytes will be needed soon.
+    /// Hints that these bytes will be read soon.
     func prefetch(_ bytes: Range<Int>)
     /// Returns once the file has them.
     func wait(for bytes: Range<Int>) throws(StateError)
@@ -74,7 +74,7 @@ package final class ColdRun: Sendable {
     static let magic: UInt64 = Array("dpcold01".utf8).withUnsafeBytes { $0.loadUnaligned(as: UInt64.self) }
     private static let footerBytes: Int = 56
 
-    /// It closes the file. `disk` counts it meanwhile.
+    /// The run closes the file when it is released. Until then, `disk` counts the file.
     init(_ storage: Storage, _ index: Index, size: Int, on disk: ColdDisk?, source: (any ColdSource)? = nil) {
         var storage: Storage = storage
         isCounted = if case .file = storage { StateFiles.admit() } else { false }
@@ -134,7 +134,7 @@ package final class ColdRun: Sendable {
     /// Tells it from all others.
     package var id: UInt64 { index.id }
 
-    /// Its name among the files of snapshots, once it has one.
+    /// The run's name among the files of snapshots, once it has one.
     package var name: String? {
         get { known.withLock { $0 } }
         set { known.withLock { $0 = newValue } }
@@ -229,7 +229,7 @@ package final class ColdRun: Sendable {
 
 /// Goes through the entries of some blocks. Its owner keeps the run, and closes the cursor.
 struct ColdCursor {
-    /// Its bytes stay until the cursor moves.
+    /// The current entry. Its bytes are valid until the cursor moves.
     private(set) var entry: ColdEntry = ColdEntry(hash: 0)
     private(set) var isDone: Bool = true
     private let run: Unmanaged<ColdRun>
@@ -239,7 +239,7 @@ struct ColdCursor {
     private var rest: UnsafeRawBufferPointer = UnsafeRawBufferPointer(start: nil, count: 0)
     private var buffer: UnsafeMutableRawBufferPointer = UnsafeMutableRawBufferPointer(start: nil, count: 0)
 
-    /// So many blocks take one read.
+    /// The most blocks that are fetched with one read.
     static var blocksMax: Int { 32 }
 
     init(_ run: ColdRun) { self.run = .passUnretained(run) }
@@ -251,7 +251,7 @@ struct ColdCursor {
         try advance()
     }
 
-    /// The same for blocks that the caller has read already. They must stay at `start` until the next beginning.
+    /// Begins with blocks that the caller has read already. They must stay at `start` until the cursor begins again.
     mutating func begin(_ blocks: Range<Int>, readTo start: UnsafeMutableRawPointer?) throws(StateError) {
         loaded = start == nil ? 0..<0 : blocks
         loadedStart = start

@@ -9,7 +9,7 @@ package final class ColdStore {
         case state
         /// Rows that are read once, all of them. So they need no filters, and no compaction.
         case queue
-        /// The same, and the rows of a key keep their order and their weights.
+        /// A queue in which the rows of a key keep their order and their weights.
         case orderedQueue
     }
 

@@ -8,7 +8,7 @@ package struct ColdVersion: Sendable {
     /// For each vnode of the keys' hashes, the sum of the rows' weights.
     var counts: [Int64]
     var addsUp: Bool = true
-    /// Its outcome takes the place of the parts.
+    /// A rewrite that is under way. Its result replaces `parts`.
     var rewriting: ColdFiles.Compaction?
 
     /// A batch has about so many bytes at most.
@@ -24,7 +24,7 @@ package struct ColdVersion: Sendable {
         }
     }
 
-    /// Those of the keys that have many rows.
+    /// Returns the hashes among `keys` whose keys have many rows.
     func large(among keys: [UInt64]) -> [UInt64] {
         let sets: [Set<UInt64>] = parts.map { $0.run.largeKeys }.filter { !$0.isEmpty }
         return sets.isEmpty ? [] : keys.filter { key in sets.contains { $0.contains(key) } }
@@ -54,7 +54,7 @@ package struct ColdVersion: Sendable {
         if rows > 0, !batch.entries.isEmpty { _ = body(batch) }
     }
 
-    /// The same to the end of the range.
+    /// Passes on the rows of the whole range, in batches.
     func forEachBatch(
         _ range: ClosedRange<UInt64> = 0 ... .max, cutsKeys: Bool = true, on disk: ColdDisk, _ body: (ColdBatch) -> Void
     ) {

@@ -31,7 +31,7 @@ struct KeyFilter: Sendable {
     @inline(__always)
     func mayContain(_ hash: UInt64) -> Bool { lines.isEmpty || Self.bits(of: hash) & ~lines[line(of: hash)] == .zero }
 
-    /// It has got only so many keys.
+    /// Shrinks a filter that has received only this many keys.
     mutating func shrink(to keys: Int) {
         while lines.count > 1, lines.count.isMultiple(of: 2), lines.count * 128 >= keys * Self.bitsPerKey * 3 / 4 {
             lines = stride(from: 0, to: lines.count, by: 2).map { [lines] in lines[$0] | lines[$0 + 1] }

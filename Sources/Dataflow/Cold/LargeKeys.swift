@@ -7,13 +7,13 @@ final class LargeKeys {
     let operation: Operator
     /// The hashes of the keys that `operation` holds.
     private(set) var keys: Set<UInt64> = []
-    /// Those that have got rows lately.
+    /// The hashes of the keys that have received rows lately.
     private var used: Set<UInt64> = []
     private var rowsSinceCount: Int = 0
     /// A journal for each of the operator's tables.
     private let journals: [RowJournal]
 
-    /// It costs little to read a smaller key again.
+    /// A smaller key is not worth keeping, because it costs little to read it again.
     private static var keyBytesMin: Int { 256 << 10 }
 
     /// About what a small row takes.

@@ -15,7 +15,7 @@ struct ColdShape {
     let isAggregate: Bool
     /// Whether ``LargeKeys`` can have its keys.
     let hasJournals: Bool
-    /// The same for ``HotKeys``.
+    /// Whether ``HotKeys`` can hold the operator's keys.
     let hasHotKeys: Bool
 
     /// The key of each port. nil if the operator's state cannot be taken apart by keys.
@@ -141,7 +141,7 @@ extension Worker {
         for derived in views where self.isCold(derived.node) { view(derived.id) }
     }
 
-    /// These must stay in memory, because the operators that they are derived from do.
+    /// The views that must stay in memory, because the operators that they are derived from stay there.
     package var pinnedViews: Set<RelationID> {
         Set(derivedViews.filter { nodes[$0.node].flatMap { ColdShape.keys(of: $0.spec.kind) } == nil }.map(\.id))
     }

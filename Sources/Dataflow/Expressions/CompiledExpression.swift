@@ -24,7 +24,7 @@ package final class CompiledExpression {
 
     /// A plug-in may trap, so it is called only for rows that get as far as its place in a CASE, AND, OR or COALESCE.
     private let callsPlugins: Bool
-    /// These rows, while such an operand is evaluated. nil stands for all.
+    /// While an operand that calls a plug-in is evaluated, the rows that reach that operand. nil stands for all rows.
     private var reached: Validity?
     /// Empty arrays, one for each depth of calls.
     private var spareArguments: [[Column]] = []
@@ -382,7 +382,8 @@ package final class CompiledExpression {
 }
 
 extension Column {
-    /// The same values, with NULL where a kernel failed. What it left there may not be a valid value.
+    /// Returns the column with NULL in the rows where a kernel failed, because the kernel may have left invalid values
+    /// there.
     fileprivate func masked(without failures: ArraySlice<RowError>) -> Column {
         guard !failures.isEmpty else { return self }
         let failed = Set(failures.map(\.row))

@@ -43,7 +43,8 @@ package struct StoredOperators {
 }
 
 extension CatalogState {
-    /// These nodes and all that feed them, as far as the nearest tables and materialized views, which are left out.
+    /// Returns the wanted nodes and all nodes that feed them, up to but not including the nearest tables and
+    /// materialized views.
     func operators(upTo wanted: Set<OperatorID>) -> [GraphNode] {
         var found: Set<OperatorID> = []
         var open: [OperatorID] = Array(wanted)

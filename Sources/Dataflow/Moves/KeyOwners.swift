@@ -67,7 +67,7 @@ package struct KeyTargets {
     var vnodes: [Int] { ranges.map { $0.lowerBound / VNode.partsEach } }
     var span: Range<Int> { (ranges.first?.lowerBound ?? 0)..<(ranges.last?.upperBound ?? 0) }
 
-    /// The same as ``ofPart``, for each of these rows.
+    /// Returns the owner of each row, as ``ofPart`` gives it.
     func of(_ rows: Delta, at place: StatePlacement) -> [Int32] {
         place.vnodes(count: rows.count, shift: VNode.partShift) { rows.columns[$0] }.map { ofPart[$0] }
     }

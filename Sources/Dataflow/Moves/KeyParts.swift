@@ -2,7 +2,7 @@
 /// move to other workers, so that no step of the move has to read all keys.
 struct KeyParts {
     private var parts: [UInt16] = []
-    /// These slots have got another key since.
+    /// The slots that were reused for another key after their part was noted.
     private var reused: [Int32] = []
 
     /// The slots below this are known, but for reused ones.

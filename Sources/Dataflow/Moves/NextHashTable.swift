@@ -2,7 +2,7 @@
 /// move builds a little of it, so that no epoch has to wait until all keys are rehashed.
 final class NextHashTable {
     let capacity: Int
-    /// It has the keys of the slots below this.
+    /// The keys of the slots below this number have been entered.
     private(set) var end: Int32 = 0
     /// The places of removed keys stay taken.
     private(set) var removed: Int = 0

@@ -8,7 +8,7 @@ package struct VNodeLoad: Hashable, Sendable, Codable {
     /// The bytes of rows that belong to no vnode.
     package var fixedBytes: Int = 0
 
-    /// So many rows of a table show where its rows lie, and so many how large they are.
+    /// The number of a table's rows that are sampled to estimate their vnodes, and to estimate their sizes.
     private static let placeSamples: Int = 2048
     private static let sizeSamples: Int = 16
 
@@ -66,7 +66,7 @@ package struct VNodeLoad: Hashable, Sendable, Codable {
 }
 
 extension RowStore {
-    /// Those of the numbers that have a row.
+    /// Returns the row numbers among `numbers` that are in use.
     fileprivate func withoutFree(_ numbers: [Int32]) -> [Int32] {
         guard !free.isEmpty else { return numbers }
         var isFree = [Bool](repeating: false, count: Int(rowEnd))

@@ -240,7 +240,7 @@ final class AggregateOperator: Operator {
         counted(slots, argument?.alone ?? [], argument == nil ? 0 : 1, weights, filter) { body($0, $1.first, $2) }
     }
 
-    /// The same for several columns, of which the first `checked` must not be NULL.
+    /// Selects the rows that count, for an aggregate of several columns. The first `checked` columns must not be NULL.
     private func counted(
         _ slots: UnsafeBufferPointer<Int32>, _ columns: [Column], _ checked: Int,
         _ weights: UnsafeBufferPointer<Int64>?, _ filter: Column?,

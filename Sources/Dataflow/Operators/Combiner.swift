@@ -57,7 +57,7 @@ package final class Combiner {
         return rest.isEmpty ? made : [rest.withUnsafeBufferPointer { delta.gather($0) }] + made
     }
 
-    /// The same rows, with all equal ones combined.
+    /// Returns the batch with all equal rows combined.
     func combinedAll(_ delta: Delta) -> [Delta] { combine(delta) }
 
     // MARK: rows that agree

@@ -83,7 +83,7 @@ final class DistinctFilter {
         changes(rows, keys: rows.argument, filters: filters, body)
     }
 
-    /// The same, where the rows' values are looked up by `keys`.
+    /// Like ``changes(_:filters:_:)``, but looks up the rows' values by `keys`.
     func changes(_ rows: Rows, keys: Column, filters: [Column?], _ body: (Int, Rows) -> Void) {
         let groups = Column(type: .integer, count: rows.slots.count) { (out: UnsafeMutableBufferPointer<Int32>) in
             for row in 0..<rows.slots.count { out[row] = rows.slots[row] }
@@ -365,7 +365,7 @@ final class DistinctFilter {
         if isForeign { throw StateError("the weights of a value are of another kind") }
     }
 
-    /// Of one value the weights that it has for each aggregate, and its encodings where they matter.
+    /// Writes or reads the state of one value: its weight for each aggregate, and its encodings where they matter.
     private func pass(_ slot: Int, _ bytes: inout StateBytes) {
         if type == .numeric { while decimals.count < weights.count { decimals.append(Encodings()) } }
         if type == .interval { while intervals.count < weights.count { intervals.append(Encodings()) } }

@@ -4,7 +4,7 @@ final class ExpandOperator: Operator {
     private let spec: OperatorKind.Expand
     private let calls: [Call]
     private var partial: PartialRows = PartialRows()
-    /// It is empty, but keeps its room.
+    /// An empty array that keeps its capacity for the next batch.
     private var spareResults: [TableFunction.Rows] = []
     /// How many input rows are expanded at once. It begins with one, because that may give a million rows, and grows
     /// while rows give few.

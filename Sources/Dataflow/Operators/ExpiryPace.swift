@@ -23,7 +23,8 @@ struct ExpiryPace {
         oldest <= limit && (entries <= Self.entriesMin || addedSinceSearch * 2 >= entries)
     }
 
-    /// The same for a table. A search also passes the slots that are empty since it was larger.
+    /// Whether a search of a table is due. Such a search also visits the slots that are empty because the table was
+    /// once larger.
     func isDue(limit: Int64, in keys: KeyTable) -> Bool {
         isDue(limit: limit, entries: max(keys.count, Int(keys.slotEnd) / 2))
     }
@@ -51,7 +52,7 @@ extension Column {
 }
 
 extension Timestamp {
-    /// It is infinite for a date that no timestamp reaches.
+    /// Returns the timestamp at which a date begins. It is infinite for a date beyond the range of timestamps.
     static func midnight(of date: Int32) -> Int64 {
         let product: (partialValue: Int64, overflow: Bool) = Int64(date).multipliedReportingOverflow(
             by: microsecondsPerDay)

@@ -6,7 +6,7 @@
 final class IndexOperator: Operator {
     /// The rows of the last epoch, unless they are in ``cold``.
     private var stored: Arrangement
-    /// It has the changes too. ``formerCold`` has not.
+    /// The rows on disk, including this epoch's changes. ``formerCold`` lacks these changes.
     private var cold: ColdStore?
     private var formerCold: ColdVersion?
     private var changes = HeldRows()
@@ -172,7 +172,7 @@ final class IndexOperator: Operator {
 
     // MARK: State
 
-    /// It may also go within an epoch, before it has flushed.
+    /// An index can also move to disk within an epoch, before it has flushed.
     override func spill(to disk: ColdDisk) -> Bool {
         let store = ColdStore(key: stored.key, on: disk)
         store.add(all: stored.table)

@@ -2,7 +2,7 @@
 /// changes of the epoch.
 final class LookupOperator: Operator {
     private let spec: OperatorKind.Lookup
-    /// It has no rows, and only encodes keys.
+    /// An arrangement without rows, which only encodes keys.
     private let side: Arrangement
     private let partnerTypes: [DataType]
     private var waiting = HeldRows()

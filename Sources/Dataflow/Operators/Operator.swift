@@ -32,7 +32,8 @@ package class Operator {
     /// the parts of long work.
     var stop: StopFlag?
 
-    /// Of a join or an index: the side that it does not keep. It is set between two epochs.
+    /// For a join or an index, the side that is looked up in a table instead of being stored. Set it between two
+    /// epochs.
     var lookup: TableLookup?
 
     /// If it has moved to a view over other versions of its tables: for each table that its expiries name, the present version.
@@ -70,7 +71,8 @@ package class Operator {
     /// ``beginEpoch(watermarks:)``.
     func advance(clock: Int64) {}
 
-    /// Between two epochs. Returns false if it needs a ``ColdOperator`` for that.
+    /// Moves the state to disk, between two epochs. Returns false if a ``ColdOperator`` must replace the operator
+    /// instead.
     func spill(to disk: ColdDisk) -> Bool { false }
 
     /// The number of keys or rows that it keeps.
@@ -91,13 +93,14 @@ package class Operator {
         flush { changes in for listener in listeners { listener(changes) } }
     }
 
-    /// Its only table tells all that was ever emitted and not taken back; see ``DerivedView``.
+    /// Whether the operator's only table holds exactly the rows that it has emitted and not retracted; see
+    /// ``DerivedView``.
     var showsWhatItReads: Bool { false }
 
-    /// Between two epochs, if it keeps them all: passes on all its rows once more.
+    /// Emits all the operator's output rows again, if it keeps them all. Call it between two epochs.
     func showAll(_ emit: (Delta) -> Void) {}
 
-    /// These get what comes of the rows that are read from a snapshot.
+    /// The listeners receive the output for the rows that are read from a snapshot.
     final var listeners: [(Delta) -> Void] = []
 
     /// The epoch will never be complete, and every key that it has touched will be dropped: see ``StateUndo``.

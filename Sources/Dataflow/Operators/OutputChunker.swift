@@ -1,6 +1,6 @@
 /// Cuts the output of an operator that copies rows, so that no batch has many copies of long values.
 enum OutputChunker {
-    /// Of the values that have no fixed size. A chunk with one row may have more.
+    /// The most bytes that a chunk's values of variable size may take. A chunk with a single row may have more.
     static var bytesMax: Int { 2 << 20 }
 
     /// Each chunk has at most ``Delta/rowsMax`` rows.

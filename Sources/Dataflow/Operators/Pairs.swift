@@ -8,7 +8,7 @@ struct Pairs {
     let store: RowStore
     let columns: [Int]?
 
-    /// It leaves room for sums.
+    /// This limit on weights leaves room to add them up without overflow.
     private static var weightMax: UInt64 { 1 << 50 }
 
     func gather(column: Int) -> Column { store.gather(column: columns?[column] ?? column, stored) }

@@ -29,7 +29,7 @@ struct PartialRows {
         return Delta(columns: made, weights: delta.weights?.gather(rows), count: rows.count)
     }
 
-    /// The same for all rows.
+    /// Returns all rows of the batch, with values only in the needed columns.
     mutating func whole(_ delta: Delta, _ needs: [Need]?) -> Delta {
         guard needs != nil else { return delta }
         if types.isEmpty { types = delta.columns.map(\.type) }

@@ -27,7 +27,7 @@ final class ProjectOperator: Operator {
     /// Says whether its input has updates, and how many columns.
     func takesUpdates(_ hasUpdates: Bool, width: Int) { mayEmptyUpdates = hasUpdates && Set(chosen).count < width }
 
-    /// From now on it measures its expressions, if several of them compute something.
+    /// Starts to time each expression, if several of them compute something.
     func time(by clock: (() -> Int64)?) {
         guard clock != nil, times == nil, computes.count(where: { $0 }) > 1 else { return }
         (self.clock, times) = (clock, computes.map { _ in 0 })

@@ -6,12 +6,13 @@ final class SessionOperator: Operator {
     private let spec: OperatorKind.Session
     private let types: [DataType]
     private let keys: KeyTable
-    /// By time, then all columns.
+    /// The rows of each key, ordered by time and then by all columns.
     private let rows: OrderedRows
-    /// Those of each key, as emitted at the last barrier. An entry's place is the start, and its value the last time.
+    /// The sessions of each key, as emitted at the last barrier. An entry's place is the session's start, and its value
+    /// is the session's last time.
     private let sessions = RowLists()
     private let encoded = EncodedKeys()
-    /// By key: how many changes it has in this epoch. At the barrier: where they end.
+    /// For each key, the number of its changes in this epoch. At the barrier, the position at which these changes end.
     private var changeCounts = StateArray<Int32>()
     /// Changes of this epoch, in the order of arrival.
     private var changes: ContiguousArray<Change> = []

@@ -11,7 +11,7 @@ final class TemporalOperator: Operator {
     /// Future changes, each with the first clock time at which it applies as a last column. All have one empty key.
     private let agenda: OrderedRows
     private let keys = KeyTable(encoder: KeyEncoder(types: [], equality: .sql))
-    /// That key's, while there is a change.
+    /// The slot of the only key in `keys`, while the agenda has a change.
     private var slot: Int32?
     /// The last tick below the epoch's frontier. Before the first tick nothing is visible.
     private var now = Int64.min

@@ -22,7 +22,7 @@ final class TopNOperator: Operator {
     private var spareShown: [[Shown]] = []
 
     private struct Partition: BitwiseCopyable {
-        /// Its place in `touched`, or −1.
+        /// The index in `touched`, or −1.
         var touched: Int32 = -1
         /// If the input is append-only and ranked: a row behind the last one can never be shown.
         var isFull: Bool = false

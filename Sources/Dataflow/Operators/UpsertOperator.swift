@@ -55,7 +55,8 @@ final class UpsertOperator: Operator {
         partitionColumn = Self.partitionColumn(among: rows.types)
     }
 
-    /// Between two epochs: gives its keys and rows to a new operator with other columns, and takes no more rows itself.
+    /// Hands the keys and rows to a new operator with other columns, between two epochs. This operator takes no more
+    /// rows afterwards.
     func handOver(as origins: ColumnOrigins, key: [Int], newestBy: Int?) -> (UpsertOperator, back: PreviousColumns) {
         let (store, unused): (RowStore, RowStore?) = rows.reshaped(origins)
         let next = UpsertOperator(key: key, newestBy: newestBy, keys: keys, rows: store)

@@ -1,4 +1,5 @@
-/// Its rows come from ``Worker/push(records:source:)``. Those of its input lack their watermarks.
+/// An operator that gets its rows from ``Worker/push(records:source:)``, because the rows of its input lack their
+/// watermarks.
 final class RecordsOperator: Operator {
     override func process(_ delta: Delta, port: Int, emit: (Delta) -> Void) {}
 }
@@ -63,7 +64,8 @@ final class VersionsOperator: Operator {
         self.rows = rows
     }
 
-    /// Between two epochs: gives its state to a new operator whose rows have other columns, and takes no more rows itself.
+    /// Hands the state to a new operator whose rows have other columns, between two epochs. This operator takes no more
+    /// rows afterwards.
     func handOver(to spec: OperatorKind.Versions, as origins: ColumnOrigins) -> VersionsOperator {
         let (store, unused): (RowStore, RowStore?) = rows.reshaped(origins)
         let next = VersionsOperator(spec, keys: keys, rows: store)

@@ -2,7 +2,7 @@
 ///
 /// All operators that keep rows in order use it. See docs/decisions/0095-ordered-state.md.
 final class OrderedRows {
-    /// Its value is the row's weight.
+    /// An entry's value is the row's weight.
     typealias Entry = RowLists.Entry
 
     let store: RowStore
@@ -144,7 +144,7 @@ final class OrderedRows {
         leaving.removeAll(keepingCapacity: leaving.count <= Delta.rowsMax)
     }
 
-    /// The same, and it gives unused memory back.
+    /// Frees the rows that have left, and gives unused memory back.
     func tidy() {
         freeRows()
         lists.tidy()

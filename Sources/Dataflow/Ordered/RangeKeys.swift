@@ -3,7 +3,7 @@
 ///
 /// Different values may have the same number, so a search must check what it finds.
 enum RangeKeys {
-    /// The same in the order of a sort key, also for NULL. Values of a type that has no such numbers all get 0.
+    /// Encodes values in the order of a sort key, including NULL. All values of a type that has no such numbers get 0.
     static func encode(_ column: Column, as key: SortKey, into places: UnsafeMutableBufferPointer<Int64>) {
         switch column.type {
         case .numeric: map(column, places, millionths)

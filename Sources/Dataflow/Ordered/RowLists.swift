@@ -32,7 +32,7 @@ package final class RowLists {
 
     /// A node, as its parent knows it. None is empty.
     struct Child: BitwiseCopyable {
-        /// It gets a new one whenever anything below it changes.
+        /// The stamp changes whenever anything below this node changes.
         fileprivate(set) var stamp: UInt64
         /// Its first entry, with the sum of all values.
         fileprivate var first: Entry

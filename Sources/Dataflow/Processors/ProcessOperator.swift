@@ -116,7 +116,7 @@ final class ProcessOperator: Operator {
         }
     }
 
-    /// Between two epochs: the keys' states go to disk. The rows that wait stay.
+    /// Moves the keys' states to disk, between two epochs. The waiting rows stay in memory.
     override func spill(to disk: ColdDisk) -> Bool {
         cold = ColdKeyStates(hotTables[1], on: disk)
         _ = emptyStates()

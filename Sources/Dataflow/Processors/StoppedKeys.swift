@@ -34,7 +34,7 @@ final class StoppedKeys {
         }
     }
 
-    /// Those of the operator's results that no failure could have changed.
+    /// Returns the results among `rows` that no failure could have changed.
     func known(_ rows: Delta) -> Delta {
         guard keys.count > 0 else { return rows }
         var slots: [Int32] = Array(repeating: 0, count: rows.count)

@@ -290,7 +290,7 @@ package final class ProgramRun: @unchecked Sendable {
         }
     }
 
-    /// The same for a filter or a projection that is made once for all runs.
+    /// Applies a filter or a projection whose operator is created once and reused by all runs.
     private func applyKept(_ step: ProgramStep, to rows: Delta) throws(RunHalt) -> Delta? {
         if step.operation == nil {
             step.operation = try makeOperator(step) { number in

@@ -7,11 +7,11 @@ final class ProgramSteps: @unchecked Sendable {
     /// Set when the run must end: a row has failed, or the work is too much.
     let stop = StopFlag()
     let large = LargeBuffers()
-    /// They compute the program's constants. nil before the first run.
+    /// The expressions that compute the program's constants. nil before the first run.
     var constants: [CompiledExpression]?
     /// About how many bytes of rows have passed through these steps, in all their runs.
     var passedBytes: Int = 0
-    /// It runs nothing, and only knows the operator for each kind of node.
+    /// This worker runs nothing. It is used only to create the operator for each kind of node.
     private lazy var maker = Worker(index: 0, workerCount: 1)
     private lazy var errors = StoppingOutput(stop)
 
@@ -202,7 +202,7 @@ extension RowAccess {
 }
 
 extension WantedRows {
-    /// It is mostly the same if the same columns are limited.
+    /// A hash of the request, which is mostly the same for requests that limit the same columns.
     var shape: Int { ranges.keys.reduce(order.isEmpty ? 0 : 1) { $0 | 2 << ($1 % 60) } }
 
     /// Asks for the first rows of an order, unless they are more than a run may hold.

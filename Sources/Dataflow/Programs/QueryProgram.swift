@@ -17,9 +17,10 @@ package final class QueryProgram: Sendable {
         let indexes: [[SortKey]]
     }
 
-    /// Its expressions have a ``Expression/constant(_:type:)`` for each part that depends only on the arguments.
+    /// The plan, whose expressions have a ``Expression/constant(_:type:)`` for each part that depends only on the
+    /// arguments.
     let plan: QueryPlan
-    /// These parts, over the arguments as columns.
+    /// The expressions behind these constants. They read the arguments as columns.
     let constants: [Expression]
     /// The type of each argument, or nil if the query does not use that argument.
     let argumentTypes: [DataType?]

@@ -3,7 +3,7 @@
 package struct ShardRead: Sendable {
     /// What shards have found.
     package struct FoundRows: Sendable {
-        /// They have only the read's ``ShardRead/columns``.
+        /// The rows that were found, with only the read's ``ShardRead/columns``.
         package var rows: [Delta] = []
         /// False if a shard has stopped after the first rows of the order.
         package var isAll: Bool = true

@@ -1,7 +1,7 @@
 /// Describes which rows of an operator or a relation the rest of a query can use. A ``QueryProgram`` passes it down to
 /// its inputs, so that they read no more than needed.
 struct WantedRows: Sendable {
-    /// By column. Whoever is asked gives exactly the rows within these ranges.
+    /// The ranges, by column. The answer must have exactly the rows within these ranges.
     var ranges: [Int: ColumnRange] = [:]
     /// Rows outside of these may be left out, because a filter will drop them.
     var bounds: [RowBound] = []

@@ -28,7 +28,7 @@ package final class ColumnCache: Sendable {
 
         package var byteCount: Int { stores.values.reduce(0) { $0 + $1.byteCount } }
 
-        /// Those of the columns that it does not have.
+        /// Returns the columns among `columns` that are not cached.
         package func lacks(_ columns: Set<Int>) -> Set<Int> { columns.subtracting(stores.keys) }
 
         package mutating func append(_ rows: Delta) {
@@ -77,7 +77,7 @@ package final class ColumnCache: Sendable {
         var entries: [Name: Entry] = [:]
         var bytes: Int = 0
         var isSwept: Bool = false
-        /// It goes up with each scan and each sweep.
+        /// A counter that increases with each scan and each sweep.
         var time: Int = 0
         /// The times of the last sweeps.
         var sweeps: [Int] = []

@@ -272,7 +272,7 @@ struct RangeFinder {
 }
 
 extension Column {
-    /// Its first row, so many times.
+    /// Returns a column that repeats the first row `count` times.
     func repeated(_ count: Int) -> Column {
         guard count != 1 || self.count != 1 else { return self }
         return withUnsafeTemporaryAllocation(of: Int32.self, capacity: count) { zeros in

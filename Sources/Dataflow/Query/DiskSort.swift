@@ -3,7 +3,7 @@
 /// ``add(_:isCancelled:)`` writes sorted runs to a file. ``merge(hold:_:)`` then holds two batches of each run, and passes on
 /// the rows in the same order as ``SortedRows`` would give them.
 final class DiskSort {
-    /// So many bytes of rows are sorted in memory at a time.
+    /// The size of the rows that are sorted in memory at a time.
     let runBytes: Int
     /// The size of the batches in files.
     private var batchBytes: Int { min(max(runBytes / 128, 16 << 10), 256 << 10) }

@@ -58,7 +58,7 @@ package final class FragmentRunner {
     /// The size of the results so far.
     package var byteCount: Int { keptBytes + givenBytes + (fragment.hasGroups ? worker?.stateBytes ?? 0 : 0) }
 
-    /// Of a top-n that has enough rows: the first key of the last one, as a column of one row.
+    /// Once a top-n has enough rows, the first sort key of its last row, as a column with one row.
     package var lastKey: Column? { firstRows.last.first?.value }
 
     /// What the rows that are still to come must be like to count.

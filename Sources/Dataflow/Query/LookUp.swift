@@ -4,7 +4,7 @@ package struct LookUp: Sendable {
         /// nil for the key's column at the same place.
         var column: String?
         var text: String
-        /// It was written as a number, which only a column of numbers can be compared with.
+        /// Whether the value was written as a number, which can be compared only with a column of numbers.
         var isNumber: Bool
 
         package init(column: String? = nil, _ text: String, isNumber: Bool = false) {
@@ -49,7 +49,7 @@ package struct LookUp: Sendable {
         return Set(shown).count == columns.count ? (key, shown) : nil
     }
 
-    /// Those of the rows whose columns have these values.
+    /// Returns the rows whose `columns` have these values.
     package static func rows(_ rows: [Delta], where columns: [Int], are values: [Column]) -> [Delta] {
         rows.compactMap { delta in
             let kept = delta.kept { row in

@@ -213,7 +213,7 @@ extension QueryResult {
         onDisk?.places.append(place)
     }
 
-    /// Its batches so far, and all later ones, go to a file.
+    /// Moves the batches so far to a file. All later batches go there too.
     fileprivate mutating func move(to disk: ColdDisk) throws(QueryError) {
         onDisk = (try RowFile(on: disk), [])
         for batch in exchange(&batches, with: []) { try append(batch) }

@@ -34,7 +34,7 @@ package struct RowPrefilter: Sendable {
         return found ?? Self.all(rows)
     }
 
-    /// Those of the rows that may count. `read` gives a column of some rows.
+    /// Returns the rows among `rows` that the query may show. `read` returns one column of some rows.
     package func narrow(_ rows: [Int32], _ read: (Int, UnsafeBufferPointer<Int32>) -> Column) -> [Int32] {
         var rows: [Int32] = rows
         for (index, range) in ranges where !rows.isEmpty {

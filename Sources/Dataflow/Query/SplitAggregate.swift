@@ -2,7 +2,7 @@
 /// these partial groups.
 struct SplitAggregate {
     let partial: GraphNode
-    /// They read the groups of ``partial``. The last one takes the place of the whole aggregate.
+    /// The nodes that read the groups of ``partial``. The last node replaces the whole aggregate.
     let final: [GraphNode]
 
     /// nil if a call must see all rows together, as a sum of doubles does, which is rounded only once.

@@ -67,7 +67,8 @@ extension Worker {
         try load()
     }
 
-    /// Between two epochs. Only views whose rows are placed by their columns count: no move puts an exchange before them.
+    /// Read it between two epochs. It lists only views whose rows are placed by their columns, because no move puts an
+    /// exchange before these.
     package var derivedViews: [DerivedView] {
         let places: RowDistribution = places
         return order.compactMap { id in

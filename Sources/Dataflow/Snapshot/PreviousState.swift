@@ -2,7 +2,7 @@
 ///
 /// The snapshot is loaded into a copy of the former operator first, because only that can tell which rows of older files still count.
 package struct PreviousState {
-    /// They take the snapshot's rows.
+    /// The tables that take the snapshot's rows.
     package let tables: [StateTable]
     /// Whether each worker must load the rows of all former workers.
     package let needsAllRows: Bool

@@ -10,7 +10,7 @@ final class RowJournal {
     var keys: KeyTable
     /// Keys with more rows are large. Snapshots set it.
     private(set) var largeRows: Int = .max
-    /// Its operator has the large keys of a ``ColdOperator``, which copies all changes to the disk.
+    /// Whether the journal's operator holds the large keys of a ``ColdOperator``, which copies all changes to disk.
     var isResident: Bool = false
     /// Takes those. It is set except when rows come from the disk.
     var copy: ((_ list: Int, Delta) -> Void)?
@@ -24,7 +24,7 @@ final class RowJournal {
     private var stateRows: Int = 0
     private(set) var byteCount: Int = 0
 
-    /// With more than so many bytes, or half as many rows as the state has, the keys are written whole.
+    /// If the journal has more bytes than this, or half as many rows as the state, the keys are written whole.
     private static var bytesMax: Int { 16 << 20 }
 
     /// Copies of small changes. Keeping their batches would take the worker's buffers away.

@@ -26,7 +26,8 @@ package final class StateLoader {
         /// Keys that newer files say are gone, and those that this one does.
         var gone: KeyTable?
         var goneHere: [[Column]] = []
-        /// The same for whole vnodes. `left` has a flag for each.
+        /// For each vnode, whether newer files say that the whole vnode is gone. `leftHere` lists those that this file
+        /// names.
         var left: [Bool]?
         var leftHere: [Int] = []
         /// Older files do not count; nor do they once this one has been read.
@@ -122,7 +123,8 @@ package final class StateLoader {
         for table in tables where table.lookup == nil { entries[table.name] = Entry(table) }
     }
 
-    /// These tables have come back to the snapshot by `undo`. They need only the vnodes that their worker did not have.
+    /// Names the tables that `undo` has taken back to the snapshot. They need only the vnodes that their worker did not
+    /// have.
     package func skip(_ names: Set<String>, restoredBy undo: StateUndo) {
         let missing = zip(owners, undo.held).map { $0 == Int32(worker) && !$1 }
         for name in names { entries[name]?.missing = missing }

@@ -45,9 +45,9 @@ package final class StateSnapshot {
 
     /// How the rows of a ``ColdStore`` come into a snapshot.
     package enum ColdState: String, Sendable, Codable {
-        /// It names the store's files.
+        /// The snapshot refers to the store's files.
         case shared
-        /// The same, after the store has written them all anew.
+        /// The snapshot refers to the store's files, after the store has rewritten them all.
         case rewritten
     }
 
@@ -56,7 +56,7 @@ package final class StateSnapshot {
     /// The keys of a run, and those from which on a band has blocks of its own.
     private static let (runKeys, bandKeysMin) = (1 << 14, 256)
 
-    /// Of a key with more rows, only the changes are written.
+    /// If a key has more rows than this, only its changes are written.
     package static var largeRows: Int { 128 }
 
     /// Between two epochs. `worker` is the number of the worker; `put` is called by ``advance()`` and whenever a table

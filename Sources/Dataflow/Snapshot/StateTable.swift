@@ -7,7 +7,7 @@
 // SAFETY: it is made and used on the thread of the worker whose state it is. Actors that live there hand it to one
 // another.
 package struct StateTable: @unchecked Sendable {
-    /// The same on every worker, for as long as the relation is there.
+    /// The name is the same on every worker, for as long as the relation exists.
     package var name: String
     /// Which worker takes a row back.
     package var place: StatePlacement
@@ -46,7 +46,7 @@ package struct StateTable: @unchecked Sendable {
     var wasKeyless: Bool = false
     /// The side of a join, as long as rows have only been added to it.
     var growing: Arrangement?
-    /// It has the rows of a ``DerivedView``.
+    /// Whether the table holds the rows of a ``DerivedView``.
     package var isDerived = false
     /// Set if it is empty, because another table has its rows.
     var lookup: TableLookup?
@@ -192,7 +192,7 @@ package struct StateBlock: Sendable {
     }
 
     package static var allVNodes: ClosedRange<Int> { 0...VNode.count - 1 }
-    /// So many neighbouring vnodes are a band. Their rows are written together.
+    /// The number of neighbouring vnodes in a band. The rows of a band are written together.
     package static var bandVNodes: Int { VNode.count / 32 }
 }
 

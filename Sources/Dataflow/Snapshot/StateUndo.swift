@@ -97,7 +97,7 @@ final class KeyUndo {
     /// It is given up when more than one key in `share` has changed, or when its rows take more than `bytesPerKey` for
     /// each key of the table. Then reading the snapshot costs little more. Small tables count as `keysMin` keys.
     private static let (share, bytesPerKey, keysMin) = (4, 32, 8192)
-    /// The same share for a brief one.
+    /// This replaces `share` if `isBrief` is set.
     private static let briefShare = 64
     /// About what a column takes besides its values.
     private static let columnBytes = 160

@@ -89,7 +89,7 @@ extension Arrangement {
         withPartners(Delta(columns: rows.gather(numbers), count: numbers.count), numbers)
     }
 
-    /// So many chains are brought into the cache at once, and so many links of each.
+    /// The number of chains that are prefetched at once, and the number of links of each chain.
     private static var chainsMax: Int { 64 }
 
     /// Follows chains side by side. One after the other, each link would wait for memory alone.

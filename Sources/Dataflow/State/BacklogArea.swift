@@ -56,7 +56,7 @@ package struct BacklogArea: Sendable {
         withExtendedLifetime(buffer) { keep(UnsafeRawBufferPointer(start: buffer.base, count: buffer.capacity)) }
     }
 
-    /// The same rows, within the budget of backlogs if they are many.
+    /// Returns the same rows. If they are many, they are held within the budget of backlogs.
     package static func holding(_ deltas: consuming [Delta]) -> [Delta] {
         guard deltas.reduce(0, { $0 + $1.byteCount }) >= bytesMin else { return deltas }
         var area: BacklogArea = BacklogArea()

@@ -46,7 +46,7 @@ package final class BorrowedRows: ShardRows, @unchecked Sendable {
     package var layout: Int { lender.layout }
     package var slotEnd: Int32 { lender.slotEnd }
     package var rowBytes: Int { lender.rowBytes }
-    /// They get no rows, so a query that uses one reads all rows.
+    /// These indexes stay empty, so a query that would use one reads all rows.
     package let indexes = RowIndexes()
     package var cold: ColdRows? { nil }
 

@@ -15,10 +15,10 @@ package enum Consolidation {
         return batches(of: table.liveSlots().filter { weights[Int($0)] != 0 }, table) { weights[Int($0)] }
     }
 
-    /// So many rows are compared with each other, without a hash table.
+    /// Up to this many rows are compared with each other directly, without a hash table.
     static var fewRows: Int { 8 }
 
-    /// The same for at most ``fewRows``, which it encodes into `encoded`.
+    /// Consolidates at most ``fewRows`` rows, which it encodes into `encoded`.
     static func consolidate(few rows: Delta, _ types: [DataType], _ encoded: EncodedKeys) -> Delta {
         KeyEncoder(types: types, equality: .exact).encode(rows.columns, count: rows.count, into: encoded)
         var sums = SIMD8<Int64>()

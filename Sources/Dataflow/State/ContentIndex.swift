@@ -32,7 +32,7 @@ final class ContentIndex {
     /// The hash of each row, by row number.
     private var hashes: StateArray<UInt32> = StateArray()
 
-    /// It knows none of the rows yet.
+    /// Creates an empty index, which knows none of the store's rows yet.
     init(_ rows: RowStore) {
         self.rows = rows
         encoder = KeyEncoder(types: rows.types, equality: .exact)

@@ -30,7 +30,7 @@ final class IndexSort {
 
     /// About so many entries are handled in a step, unless a part has more.
     private static let stepEntries: Int = 4_096
-    /// So many are sorted by comparing them.
+    /// Up to this many entries are sorted by comparison.
     private static let comparedMax: Int = 16
     private static let wordsMax: Int = 32
 

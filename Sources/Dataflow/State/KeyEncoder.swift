@@ -66,7 +66,7 @@ package struct KeyEncoder: Sendable {
         encode(columns, at: nil, count: count, into: keys)
     }
 
-    /// The same for the columns with these numbers.
+    /// Encodes the columns with these numbers.
     func encode(_ places: [Int], of rows: Delta, into keys: EncodedKeys) {
         encode(rows.columns, at: places, count: rows.count, into: keys)
     }

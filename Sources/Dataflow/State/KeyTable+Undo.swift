@@ -1,6 +1,6 @@
 /// Tells the ways back to earlier barriers how keys were before they changed.
 extension KeyTable {
-    /// So many keys are looked at to guess how many have changed.
+    /// The number of keys that are sampled to estimate how many have changed.
     private static let samples = 64
 
     /// From now on, `undo` learns how each key was before its first change.
@@ -18,7 +18,7 @@ extension KeyTable {
         return changed > Self.samples / 3
     }
 
-    /// It learns of no more changes.
+    /// Stops telling `undo` about changes.
     func end(_ undo: KeyUndo) {
         guard let index = undos.firstIndex(where: { $0 === undo }) else { return }
         undos.remove(at: index)

@@ -468,7 +468,7 @@ package final class KeyTable {
     @inline(__always)
     func isSaved(_ slot: Int32) -> Bool { entries[Int(slot)].changed == 0 && entries[Int(slot)].savedIn == chain }
 
-    /// It is less to write all keys anew than to name those that have gone.
+    /// Whether rewriting all keys takes less space than listing the keys that were removed.
     var hasMostlyGone: Bool { snapshotMark == 0 && gone.count > max(count, Self.goneMin) }
 
     /// Begins a snapshot of all that has changed since the last one; returns the keys that have gone.
@@ -493,7 +493,7 @@ package final class KeyTable {
         return slots
     }
 
-    /// These keys will be read soon.
+    /// Hints that these keys will be read soon.
     func prefetch(_ slots: UnsafeBufferPointer<Int32>) {
         for slot in slots where length(of: slot) > 0 { memory_touch(bytes(of: slot), length(of: slot)) }
     }
@@ -507,7 +507,7 @@ package final class KeyTable {
     /// The key's bytes are still needed.
     private func isHeld(_ slot: Int32) -> Bool { entries[Int(slot)].isLive || entries[Int(slot)].savedIn == chain }
 
-    /// Those of the slots that are still to be written, each once. They count as written from now on.
+    /// Returns the slots among `slots` that are still to be written, each once. They count as written from now on.
     func take(_ slots: some Collection<Int32>) -> [Int32] {
         Self.select(slots) { slot in
             guard slot >= 0, isUnwritten(slot) else { return false }
@@ -623,7 +623,7 @@ package final class KeyTable {
         arenaCapacity = capacity
     }
 
-    /// So many keys fit before the table is rebuilt.
+    /// The number of keys that fit before the table is rebuilt.
     var room: Int { (mask + 1) * (next == nil ? 5 : 6) / 8 }
 
     /// Makes room for so many keys in one step.
@@ -633,7 +633,8 @@ package final class KeyTable {
         if places > mask + 1 { rebuild(places: places) }
     }
 
-    /// So many keys of a move are about to come. A full table takes some more, and does their share of growing meanwhile.
+    /// Prepares for `coming` keys from a move. A full table accepts some more keys, and builds a share of its next hash
+    /// table for them.
     func growAhead(of coming: Int) {
         guard home == .state, next != nil || occupied + coming >= room else { return }
         let new: NextHashTable =

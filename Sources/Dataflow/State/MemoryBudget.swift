@@ -18,7 +18,7 @@ package final class MemoryBudget: Sendable {
     package let views: Int
     /// Bytes that all others may hold together.
     package let others: Int
-    /// It has what they leave free.
+    /// The cache of columns, which gets the memory that views and all others leave free.
     package let columns: ColumnCache = ColumnCache()
 
     private struct State {

@@ -68,7 +68,7 @@ extension ProcessMemory {
     /// Whether more than half of the limit was used at the last measurement.
     package static var isShort: Bool { memory_is_short() }
 
-    /// Of the processes that run plug-ins.
+    /// The memory of the processes that run plug-ins.
     package static var childrenBytes: Int { Int(memory_add_outside(0)) }
     package static func addToChildren(_ bytes: Int) { _ = memory_add_outside(Int64(bytes)) }
 

@@ -5,7 +5,7 @@
 package final class RowIndex {
     /// Over the columns of the shard.
     let keys: [SortKey]
-    /// It has the rows of the slots below this one. `.max` once it has all.
+    /// The index has the rows of the slots below this number. It is `.max` once the index has all rows.
     var slotEnd: Int32 = 0
     /// Over the columns of ``values``.
     let order: [SortKey]

@@ -47,13 +47,13 @@ package final class RowStore {
         @inline(__always)
         func isNull(_ number: Int32) -> Bool { mayHaveNulls && valid[Int(number)] == 0 }
 
-        /// Of a numeric column: whether all its values so far are kept as ``ShortDecimal``.
+        /// For a numeric column, whether all its values so far are kept as ``ShortDecimal``.
         var isShort: Bool { stride <= MemoryLayout<ShortDecimal>.stride }
 
-        /// Of a column of words: whether all so far are kept in 32 bits.
+        /// For a column of words, whether all its values so far are kept in 32 bits.
         var isHalved: Bool { stride == 4 }
 
-        /// Of a column with a heap: whether all its values so far have ``codes``.
+        /// For a column with a heap, whether all its values so far have ``codes``.
         var isCoded: Bool { stride == 1 }
 
         /// A 64-bit integer, or the bits of a ``ShortDecimal``.
@@ -559,7 +559,7 @@ package final class RowStore {
     /// Measures a row's texts as ``Delta/textBytes(at:)`` does.
     func textBytes(of number: Int32) -> Int { heapColumns.reduce(0) { $0 + columns[$1].place(number).length } }
 
-    /// The same in one column of many rows.
+    /// Returns the total size of the texts that these rows have in one column.
     func textBytes(column index: Int, of numbers: [Int32]) -> Int {
         types[index].storage == .bytes ? numbers.reduce(0) { $0 + columns[index].place($1).length } : 0
     }
@@ -593,7 +593,7 @@ package final class RowStore {
         compare(columns[index], a, columns[index], b)
     }
 
-    /// The same with a row of another store, in a column of the same type.
+    /// Compares a row's value with that of a row in another store, in a column of the same type.
     func compare(column index: Int, _ a: Int32, with other: RowStore, column: Int, _ b: Int32) -> Int {
         compare(columns[index], a, other.columns[column], b)
     }

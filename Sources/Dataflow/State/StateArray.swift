@@ -49,14 +49,14 @@ struct StateArray<Element>: ~Copyable {
         return base + index
     }
 
-    /// It is valid until the array grows.
+    /// The pointer is valid until the array grows.
     @inline(__always)
     func address(unchecked index: Int) -> UnsafeMutablePointer<Element> { base + index }
 
     @inline(__always)
     func prefetch(_ index: Int) { memory_touch(base + index, MemoryLayout<Element>.size) }
 
-    /// These elements will be read soon. The CPU waits for many of them at once here.
+    /// Prefetches elements that will be read soon, so that the CPU waits for many of them at once.
     @inline(__always)
     func prefetch(_ slots: UnsafeBufferPointer<Int32>) {
         for slot in slots { memory_touch(base + Int(slot), MemoryLayout<Element>.size) }

@@ -67,7 +67,7 @@ package final class TableRows: ShardRows {
         stamp(next.currentRows, epoch: .min)
     }
 
-    /// The same for one on disk. If it has the same rows, earlier epochs can stay readable.
+    /// Switches to an operator on disk. If that operator has the same rows, earlier epochs can stay readable.
     func follow(_ next: ColdOperator, keepsHistory: Bool) {
         let past: [(epoch: Int64, rows: [Delta])] = (keepsHistory ? history : []).map {
             ($0.epoch, batches($0.removed, nil).map { $0.negated() } + batches($0.added, nil))
@@ -92,7 +92,8 @@ package final class TableRows: ShardRows {
         other.follow(UpsertOperator(key: other.key, types: other.types))
     }
 
-    /// The same for rows on disk. The other version still has them as they are now.
+    /// Takes over the rows of the table's other version, which are on disk. The other version keeps them as they are
+    /// now.
     func follow(_ next: ColdOperator, after other: TableRows, _ origins: ColumnOrigins) {
         follow(next, keepsHistory: false)
         moves = other.moves

@@ -19,7 +19,7 @@ struct TextLocation: BitwiseCopyable {
 /// A dictionary encoding for a text column with few distinct values, such as states or countries. Each of the first few
 /// distinct texts gets a code of one byte.
 struct TextCodes: BitwiseCopyable {
-    /// By code. Codes that are not in use have the empty text.
+    /// The location of each code's text. Codes that are not in use have the empty text.
     let places: UnsafeMutablePointer<TextLocation>
     /// A hash table of the codes, in which −1 marks an empty entry.
     private let table: UnsafeMutablePointer<Int16>

@@ -28,7 +28,7 @@ struct ViewHistory {
     private let order: [Int]
     private var changes: [Change] = []
     private var changeBytes: Int = 0
-    /// These are newer than all `changes`.
+    /// The encoded rows, which are newer than all `changes`.
     private var rows: [EncodedRow] = []
     private var bytes: [UInt8] = []
 

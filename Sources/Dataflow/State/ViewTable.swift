@@ -48,7 +48,7 @@ package final class ViewTable: ShardRows {
     package var distinctCount: Int { cold?.store.rowCount ?? rows.count }
 
     package var byteCount: Int { rows.byteCount + weights.byteCount + history.byteCount + coldBytes }
-    /// The same without room for more rows.
+    /// The bytes that the rows occupy, without spare capacity.
     package var usedByteCount: Int { rows.usedByteCount + Int(rows.slotEnd) * 8 + history.byteCount + coldBytes }
 
     private var coldBytes: Int { cold.map { $0.byteCount + $0.store.memoryBytes } ?? 0 }
@@ -157,7 +157,7 @@ package final class ViewTable: ShardRows {
     /// The consolidated rows at the end of an epoch that has not been forgotten.
     package func rows(asOf epoch: Int64) -> [Delta] { rows(asOf: epoch, slots: 0..<Int32.max) }
 
-    /// The same, a few megabytes at a time.
+    /// Passes on the consolidated rows at the end of an epoch, a few megabytes at a time.
     package func forEachPart(asOf epoch: Int64, needed: Set<Int>? = nil, _ body: (Delta) -> Void) {
         if let cold { return cold.version(asOf: epoch).forEachList(on: cold.store.disk) { body($1) } }
         // Each part costs a look at all later changes.

@@ -3,7 +3,7 @@
 final class WordIndex {
     private struct Entry {
         let slot: Int32
-        /// It counts only while its slot has this stamp.
+        /// The entry is valid only while its slot has this stamp.
         let stamp: UInt32
     }
 

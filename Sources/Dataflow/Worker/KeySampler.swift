@@ -9,7 +9,7 @@ package struct HotKey: Sendable, Codable, Hashable {
 
     package var share: Double { allRows > 0 ? rows / allRows : 0 }
 
-    /// With what another worker has sent.
+    /// Combines this measurement with that of another worker.
     func merged(with other: HotKey) -> HotKey {
         var most: HotKey = rows >= other.rows ? self : other
         if text == other.text { most.rows = rows + other.rows }

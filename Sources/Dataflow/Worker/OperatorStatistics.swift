@@ -9,19 +9,19 @@ package struct OperatorStatistics: Sendable, Codable, Hashable {
     package var stateBytes: Int
     /// Time of the worker's thread, without the operators that this one passed rows to; 0 if there is no clock.
     package var nanoseconds: Int64
-    /// Of a projection that computes several values: the nanoseconds of each column.
+    /// For a projection that computes several values, the nanoseconds spent on each column.
     package var parts: [Int64]?
     /// The most frequent key, if the operator is an exchange.
     package var hot: HotKey?
     /// The counts of NULLs, if the operator is a source.
     package var nulls: NullCounts?
-    /// Of a sink: the size of the rows that it has got.
+    /// For a sink, the size of the rows that it has received.
     package var bytesIn: Int64?
     /// The size of its files, if its state has gone to disk.
     package var diskBytes: Int?
-    /// Of a join in memory: for how many pairs it has computed its condition.
+    /// For a join in memory, the number of pairs for which it has computed its condition.
     package var comparedPairs: Int64?
-    /// Of a gate that holds the rows of open windows: the watermark at which the last of these windows closes.
+    /// For a gate that holds the rows of open windows, the watermark at which the last of these windows closes.
     package var lastClosing: Int64?
 
     /// Adds what the same operator did on another worker.

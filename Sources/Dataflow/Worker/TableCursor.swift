@@ -22,7 +22,7 @@ final class TableCursor {
     private var earlier: (store: ColdStore, from: UInt64?)?
     private var difference: ColdStore?
 
-    /// Between two epochs. nil unless it is the operator of such a table.
+    /// Call it between two epochs. Returns nil unless `operation` is the operator of a table with a key.
     init?(_ operation: Operator) {
         if let upsert = operation as? UpsertOperator, let hold = upsert.reader?.hold() {
             let numbers = upsert.currentRows

@@ -1,7 +1,7 @@
 /// Lists the nodes of a worker's graph that may have work in an epoch although no row reaches them, for example because
 /// the clock or a watermark has moved.
 struct Triggers {
-    /// These take part in the next epoch, whatever it brings.
+    /// The nodes that take part in the next epoch, even if no row reaches them.
     var due: [Worker.Node] = []
     /// By table, the nodes that drop state when its watermark moves.
     private(set) var expiring: [RelationID: [Worker.Node]] = [:]

@@ -12,7 +12,7 @@ final class DeadLetterSink: Operator {
 }
 
 extension Worker.Node {
-    /// Its output, if it is a sink that takes these dead letters.
+    /// Returns the node's output, if the node is a sink that takes these dead letters.
     func rowOutput(for kind: OperatorKind.Sink.DeadLetters) -> (any RowOutput)? {
         guard let sink = operation as? DeadLetterSink, sink.kind == kind else { return nil }
         return sink.rowOutput

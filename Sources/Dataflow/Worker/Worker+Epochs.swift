@@ -55,7 +55,7 @@ extension Worker {
         if let index = node.index, !index.isDone { begin(index) }
     }
 
-    /// These nodes take part in the next epoch, whatever it brings.
+    /// Makes these nodes take part in the next epoch, even if no row reaches them.
     package func wake(_ ids: [OperatorID]) { triggers.due += ids.compactMap { nodes[$0] } }
 
     /// In this epoch, several workers push the records of one partition of a table with a key. So its exchanges wait for

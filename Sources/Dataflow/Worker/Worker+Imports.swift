@@ -55,7 +55,7 @@ package final class ImportedRows {
     /// Takes the rows of a checkpoint.
     package func noteEarlier(_ rows: Delta) { if let table { table.noteEarlier(rows) } else { earlier.append(rows) } }
 
-    /// It has got all of them.
+    /// Call it once all rows of the checkpoint have been passed to ``noteEarlier(_:)``.
     package func skipEarlier() {
         if let table { return earlier = table.skipEarlier() }
         guard let types: [DataType] = earlier.first?.columns.map(\.type) else { return }
@@ -82,7 +82,8 @@ package final class ImportedRows {
 }
 
 extension Worker {
-    /// Between two epochs. `rows` are those of the import's view, if it has one. nil if the operator was given up.
+    /// Opens an import, between two epochs. `rows` are the rows of the import's view, if it has one. Returns nil if the
+    /// operator was given up.
     package func open(_ stateImport: ImportPlan.StateImport, rows: [Delta]?) -> ImportedRows? {
         guard let node: Node = nodes[stateImport.node], !node.stop.isSet else { return nil }
         let imported = ImportedRows()
@@ -128,7 +129,7 @@ extension StateTable {
     /// Passes on the rows of all keys.
     func showAll(_ emit: (Delta) -> Void) { forEachList { emit($1) } }
 
-    /// The same, each batch with the number of its list.
+    /// Passes on the rows of all keys, each batch with the number of its list.
     func forEachList(_ body: (_ list: Int, Delta) -> Void) {
         if let cold { return cold.version.forEachList(on: cold.disk, body) }
         guard let keys else { return }

@@ -43,7 +43,7 @@ extension Worker {
         var keys: KeySampler?
         /// Set only for a source.
         var nulls: NullCounts?
-        /// Of a sink: the size of the rows that it has got.
+        /// For a sink, the size of the rows that it has received.
         var bytesIn: Int64?
 
         init?(_ spec: GraphNode) {

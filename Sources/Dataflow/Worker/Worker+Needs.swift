@@ -9,7 +9,7 @@ extension Worker {
         fileprivate var needs: [Need]?
         /// Holds back the errors of the nodes after this one that may get partial rows.
         fileprivate let errors = Operator.HeldErrors()
-        /// So many batches are made whole, because errors tend to come again.
+        /// The number of further batches that get all their columns, because errors tend to repeat.
         fileprivate var wholeBatches: Int = 0
         /// For a function with several rows: see ``Operator/visibleNeeds``.
         fileprivate(set) var visibleNeeds: [Need]?
@@ -155,7 +155,7 @@ extension OperatorKind {
 }
 
 extension Expression {
-    /// It may say false of others that never fail.
+    /// True only if the expression cannot fail. It may also be false for an expression that never fails.
     fileprivate var cannotFail: Bool {
         guard case .call(let key, let arguments, _) = self else { return children.allSatisfy(\.cannotFail) }
         let takesPart = ["->", "->>"].contains(key.functionName) && arguments.first?.type == .jsonb

@@ -36,7 +36,7 @@ extension Worker {
         var index: Node?
         /// Whether rows were taken back from it in this epoch.
         var hasRetractions: Bool = false
-        /// It goes to disk before its next batch, if it can.
+        /// If this is set, the operator moves to disk before its next batch, if it can.
         var spill: (() -> Void)?
         /// Whether the operators behind it are at work on its rows.
         var isEmitting: Bool = false
@@ -54,7 +54,7 @@ extension Worker {
         let stop: StopFlag
         /// While it builds only a slice: what it takes on each input. Otherwise it is empty.
         var prefilters: [SlicePrefilter] = []
-        /// These get its rows for operators of other dataflows.
+        /// The imports that receive this node's rows for operators of other dataflows.
         var imports: [ImportedRows] = []
         let role: Role
         private let schedule: Schedule
@@ -71,7 +71,7 @@ extension Worker {
         /// The kinds of operators that an epoch treats apart. It is cheaper to read than the kind itself.
         enum Role {
             case exchange, expand, index, upsert, other
-            /// It only passes columns on. It has no state, cannot fail, and takes no time worth measuring.
+            /// The node only passes columns on. It has no state, cannot fail, and takes no time worth measuring.
             case relay
         }
 

@@ -72,7 +72,8 @@ extension Worker {
     /// to its last interruption.
     package var timeByRelation: [RelationID: Int64] { timeByRelation { _ in true } }
 
-    /// The same without the operators that others need too: these go on if only the given relations are given up.
+    /// Like ``timeByRelation``, but without the operators that other relations need too, because these keep running if
+    /// only the given relations are given up.
     package func timeByRelation(givingUp names: Set<RelationID>) -> [RelationID: Int64] {
         timeByRelation { $0.isSubset(of: names) }
     }
@@ -91,7 +92,7 @@ extension Worker {
 
     // MARK: giving up
 
-    /// These relations and all that read their views, directly or not.
+    /// Returns these relations and all relations that read their views, directly or indirectly.
     package func dependents(of names: Set<RelationID>) -> Set<RelationID> {
         var found = names
         var open: [RelationID] = Array(names)

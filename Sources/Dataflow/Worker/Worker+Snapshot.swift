@@ -113,7 +113,7 @@ extension Worker {
         exchange.rawValue < 0 ? OperatorID(-exchange.rawValue / 2) : nil
     }
 
-    /// These nodes, and the exchanges that spread their rows.
+    /// Returns these nodes, and the exchanges that spread their rows.
     package func withExchanges(_ nodes: Set<OperatorID>) -> Set<OperatorID> {
         let exchanges: [OperatorID] = nodes.flatMap { id in [0, 1].map { Self.exchangeID(before: id, $0) } }
         return nodes.union(exchanges.filter { $0.rawValue < 0 && self.nodes[$0] != nil })

@@ -201,7 +201,7 @@ package final class Worker {
         }
     }
 
-    /// These are its nodes from now on, in this order. Only exchanges may have come or gone.
+    /// Replaces the worker's nodes with these, in this order. Only exchanges may have been added or removed.
     func reconnect(_ all: [Node]) {
         nodes = Dictionary(uniqueKeysWithValues: all.map { ($0.id, $0) })
         order = all.map(\.id)

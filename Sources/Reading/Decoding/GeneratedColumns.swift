@@ -24,7 +24,7 @@ struct GeneratedColumns {
         }
     }
 
-    /// They are always computed, because that may refuse the record.
+    /// Adds what the generated columns read. They are always computed, because computing them may refuse the record.
     func addNeeds(to needs: inout [Need]) {
         for column in table.columns { column.generated?.addNeeds(.whole, to: &needs) }
         for place in required + table.primaryKey { needs[place] = needs[place].union(.kind) }

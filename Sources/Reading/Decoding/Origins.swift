@@ -14,7 +14,7 @@ package struct Origins: Hashable, Sendable {
 
         init(_ origin: Origin) { id = origin.id }
 
-        /// Its numbers in base 36, between colons.
+        /// The numbers in base 36, separated by colons.
         var text: String {
             "\(String(id, radix: 36)):\(String(highest, radix: 36)):\(isIdle ? 2 : isAnnounced ? 1 : 0)"
         }
@@ -58,7 +58,8 @@ package struct Origins: Hashable, Sendable {
     /// The append time of the last ``RecordMarker/copy``.
     var copyTime: Int64?
 
-    /// With so many origins, only announced ones are still added. Records of the others are judged by the floor.
+    /// Once there are this many origins, only announced origins are still added. Records of other origins are judged by
+    /// the floor.
     package static let countMax: Int = 2048
 
     /// - Parameter highest: of the records before, none of which had a mark.

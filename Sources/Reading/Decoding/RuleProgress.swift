@@ -7,7 +7,7 @@ struct RuleProgress: Hashable, Sendable, Codable {
     var lateness: Int64
     /// Earlier times stay late, because a shorter lateness has let their windows close.
     var earliest: Int64 = .min
-    /// The same for the rule's ``TimeRule/closedColumn``.
+    /// Like `earliest`, but for the rule's ``TimeRule/closedColumn``.
     var closed: Int64 = .min
     /// While the rule has another column than the table: what the accepted records say about the table's own column, and the
     /// name of that column. No verdict depends on it. It tells the driver where the watermark of the next rule can begin.
@@ -65,7 +65,7 @@ struct PartitionTimeRules {
         origins.progress = [progress]
     }
 
-    /// The same for a reader that is about to judge the record at this offset.
+    /// Advances the rules for a reader that is about to judge the record at this offset.
     func begin(_ origins: inout Origins, at offset: Int64) {
         advance(&origins, to: offset)
         origins.adopt(lateness: rule(at: offset).lateness)

@@ -1,4 +1,4 @@
-/// For a table that has had several rules for event times. See ``TableSchema/timeRules``.
+/// Judges the records of a table that has had several rules for event times. See ``TableSchema/timeRules``.
 extension SourceDecoder {
     /// The table has got another rule for event times, which starts behind the records so far.
     package func follow(timeRules: [TimeRule]) {

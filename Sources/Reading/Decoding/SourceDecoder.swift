@@ -34,7 +34,7 @@ package final class SourceDecoder {
     /// For each row from the parser, its record's number in the batch.
     var numbers: [Int32] = []
     var tombstones: [Bool] = []
-    /// Of the last batch, if it has refused nothing.
+    /// The empty dead letters of the last batch, kept for reuse if that batch refused nothing.
     private var spareLetters: DeadLetters?
     /// How many keys and values lie before the record that was last refused for its time, and their bytes.
     var passed: (lengths: Int, bytes: Int) = (0, 0)
@@ -60,7 +60,7 @@ package final class SourceDecoder {
 
     /// Whether rows get a last column for ``OperatorKind/records(table:)``.
     package var addsWatermarks: Bool = false
-    /// Its values for the rows from the parser, and for the records with marks by their numbers.
+    /// The values of that last column: for the rows from the parser, and for the records with markers by their numbers.
     var watermarks: (rows: [Int64], marks: [Int: Int64]) = ([], [:])
 
     /// The offset behind ``RecordMarker/loaded``, if the control log has it. A reader may begin behind that mark.
@@ -643,7 +643,7 @@ package final class SourceDecoder {
 
 /// For the archive, which keeps the values of records, so that they are parsed once.
 extension SourceDecoder {
-    /// From now on, a value of jsonb may be its text. Its first byte tells.
+    /// From now on, a `jsonb` value may be kept as its text. The value's first byte tells which form it has.
     package func keepDocumentsAsWritten() { if generated == nil { textParser?.keepDocumentsAsWritten() } }
 
     package func admits(anyOf offsets: Range<Int64>) -> Bool { amendments?.admits(anyOf: offsets) == true }

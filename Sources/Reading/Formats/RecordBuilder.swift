@@ -5,7 +5,7 @@ package struct RecordBuilder {
     /// What the bytes of a record are.
     package enum Outcome {
         case value
-        /// They are the key of a row to delete.
+        /// The values are the key of a row to delete.
         case deletion
         /// There are none: the message had neither key nor value.
         case nothing

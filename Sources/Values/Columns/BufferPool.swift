@@ -10,7 +10,8 @@ package final class BufferPool {
         private let bytes: Int
         private var ring: ContiguousArray<ColumnBuffer> = []
         private var next: Int = 0
-        /// Those that were still in use at their turn, such as the rows that wait for a barrier.
+        /// The buffers that were still in use when they were due for reuse, such as those of rows that wait for a
+        /// barrier.
         private var held: ContiguousArray<ColumnBuffer> = []
         private var free: ContiguousArray<ColumnBuffer> = []
 
@@ -48,7 +49,7 @@ package final class BufferPool {
 
     /// Arrays that batches may still have, the newest last.
     private var lent: [[Column]] = []
-    /// These are empty, but keep their room.
+    /// Empty arrays that keep their capacity.
     private var spare: [[Column]] = []
 
     /// Limits for what `lent` keeps alive.

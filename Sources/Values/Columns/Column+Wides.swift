@@ -1,6 +1,6 @@
 /// Numerics that are not narrow. See ``Decimal``.
 extension Column {
-    /// The same values, with copies of all wide numbers' blocks. Until now, these may be anywhere.
+    /// Returns the column with its own copies of the blocks of all wide numbers, which may lie anywhere until then.
     package func owningWides() -> Column {
         guard type == .numeric else { return self }
         return withValues(as: Decimal.self) { source in

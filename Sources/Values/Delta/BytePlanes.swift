@@ -5,7 +5,8 @@
 /// ```
 /// Most bytes of counts, sums and times do not vary. Leaving them out is much faster than compressing them.
 enum BytePlanes {
-    /// With fewer values, it saves nothing. The upper limit bounds the memory that a few bytes can ask of a reader.
+    /// The numbers of values for which this encoding is used. With fewer values, it saves nothing. The upper limit
+    /// bounds the memory that a few bytes can make a reader allocate.
     static let counts = 16...(1 << 16)
     static let widths = 1...255
 

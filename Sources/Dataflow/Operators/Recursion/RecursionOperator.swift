@@ -9,7 +9,8 @@ final class RecursionOperator: Operator {
     /// Copies of one row. With more, the product of two weights could overflow.
     private static let weightMax: Int64 = 1 << 31
 
-    /// With more rounds in one epoch, its view must soon go on beside the others.
+    /// If one epoch takes more rounds, the view must soon continue in the background, so that it does not delay other
+    /// views.
     private static let roundsBudget: Int = 10_000
 
     private final class Callback: RowOutput {
@@ -87,7 +88,7 @@ final class RecursionOperator: Operator {
         }
     }
 
-    /// They have no way back to a snapshot, because a round cannot be left in its middle.
+    /// These tables cannot be undone to a snapshot (``StateUndo``), because a round cannot be left in its middle.
     override var tables: [StateTable] {
         (rows.tables + step.installed.flatMap { $0.operation?.tables ?? [] }).map { own in
             var table: StateTable = own

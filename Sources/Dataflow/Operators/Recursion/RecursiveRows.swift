@@ -66,7 +66,7 @@ final class RankedRows: RecursiveRows {
         /// In how many ways it follows from rows of lower levels, and from any.
         var lower: Int64 = 0
         var all: Int64 = 0
-        /// It follows from no row above this level.
+        /// The row is derived from no row above this level.
         var highest: Int64 = 0
         var isShown: Bool = false
         var isTouched: Bool = false

@@ -79,7 +79,7 @@ struct Frame {
     /// Whether a frame that has a row has its peers too.
     var hasAllPeers: Bool { spec.unit == .range && !excludes }
 
-    /// Of a steady one: whether it has the row, or ends beside it.
+    /// For a steady frame, whether the frame contains the current row or ends next to it.
     var touchesRow: Bool { hasCurrentRow || spec.unit == .rows }
 
     // MARK: The rows of a frame

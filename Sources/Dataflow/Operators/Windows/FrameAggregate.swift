@@ -38,7 +38,7 @@ final class FrameAggregate: WindowCall {
     private var roundCount: Int32 = 0
     private var slotEnd: Int32 = 0
     private var freeSlots: [Int32] = []
-    /// These are free once their steps have run.
+    /// The slots that become free once their steps have run.
     private var doneSlots: [Int32] = []
 
     /// The results of the steps that have run, and their errors.

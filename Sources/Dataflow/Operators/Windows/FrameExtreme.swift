@@ -11,7 +11,7 @@ final class FrameExtreme: ValueCall {
     private var later: Entry?
     private var end: Int = 0
 
-    /// So many frames that follow each other share one search.
+    /// The most consecutive frames that share one search.
     private static var suffixesMax: Int { 64 }
     /// A search for a better row passes over so many that go.
     private static var skipsMax: Int { 8 }

@@ -18,14 +18,14 @@ final class OverOperator: Operator {
     private var lastArrivals = StateArray<Int32>()
     private var arrivals: [Arrival] = []
     private var touched: [Int32] = []
-    /// By key: rows that were taken back before they came. They wait for that.
+    /// For each key, the rows that were retracted before they were inserted. They wait here for their insertion.
     private var owed: [Int32: [RowLists.Entry]] = [:]
-    /// These are only used while one key is changed.
+    /// Scratch space, which is used only while one key is changed.
     private var sorted: [RowLists.Entry] = []
     private var changes: [WindowPartition.Change] = []
     private var pace = ExpiryPace()
 
-    /// So many keys are brought into the CPU's cache at once.
+    /// The number of keys that are prefetched into the CPU's cache at once.
     private static var keysAhead: Int { 64 }
 
     init(_ spec: OperatorKind.Over, types: [DataType]) throws(GraphError) {

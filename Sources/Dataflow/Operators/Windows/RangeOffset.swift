@@ -64,7 +64,7 @@ enum RangeOffset {
         }
     }
 
-    /// The same rules as for doubles.
+    /// Compares numerics by the same rules as doubles.
     private static func compare(_ value: Decimal, _ base: Decimal, _ distance: Decimal, _ subtracts: Bool) -> Int {
         if base.isNaN || value.isNaN { return Decimal.compare(value, base) }
         if base.isInfinite, distance.isInfinite, (base.mantissa < 0) != subtracts { return 0 }

@@ -13,7 +13,7 @@ final class WindowPartition {
         var removed: Range<Int> { position..<position + max(-weight, 0) }
     }
 
-    /// Of all keys. Each copy of a row is an entry.
+    /// The rows of all keys. Each copy of a row has an entry of its own.
     let ordered: OrderedRows
     let store: RowStore
     /// For each key, a list with one row of each group of peers.
@@ -41,7 +41,7 @@ final class WindowPartition {
 
     var count: Int { rows.count }
 
-    /// From now on, it has the rows of this key.
+    /// Makes this the partition of another key.
     func move(to slot: Int32) {
         rows.move(to: slot)
         if countsGroups { groups.move(to: slot) }
@@ -53,7 +53,7 @@ final class WindowPartition {
         lastGroup = .max
     }
 
-    /// By the sort keys alone. Peers are equal.
+    /// Compares by the sort keys alone, so peers are equal.
     @inline(__always)
     func compareKeys(_ a: Entry, _ b: Entry) -> Int {
         if a.place != b.place { return orderBy.isEmpty ? 0 : a.place < b.place ? -1 : 1 }

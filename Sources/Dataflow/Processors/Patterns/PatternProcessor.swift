@@ -12,7 +12,7 @@ final class PatternProcessor: KeyedProcessor, @unchecked Sendable {
     private let types: [DataType]
     private let conditions: [(values: PatternValues, test: CompiledExpression)]
     private let results: PatternValues
-    /// So many rows before a match are read.
+    /// The number of rows before a match that its expressions may read.
     private let back: Int
     private let countsMatches: Bool
     /// A query's rows end, and so do its open matches.
@@ -25,11 +25,12 @@ final class PatternProcessor: KeyedProcessor, @unchecked Sendable {
     /// What the searches may still do in this epoch. Each step counts, and each row that a condition reads.
     private var budget: Int = PatternProcessor.epochBudget
 
-    /// With more work in one epoch, its view must soon go on beside the others.
+    /// If one epoch takes more work, the view must soon continue in the background, so that it does not delay other
+    /// views.
     private static let epochBudget: Int = 1_000_000
     /// Each new row adds this.
     private static let rowBudget: Int = 100
-    /// With more, they are forgotten, and searched again.
+    /// If the paused searches take more memory, they are dropped and later begun again.
     private static let pausedBytesMax: Int = 32 << 20
 
     /// nil if the operator has no pattern.

@@ -18,7 +18,7 @@ final class PatternRows {
 
     private(set) var keys: [Key] = []
     private(set) var times: [Int64] = []
-    /// They have one more row at the end, with NULLs.
+    /// The rows' columns. They have an extra row of NULLs at the end.
     private(set) var columns: [Column] = []
     /// A verdict for each variable and row.
     var verdicts: [Verdict] = []

@@ -16,7 +16,7 @@ final class PatternSearch {
     /// The first row of the present attempt, and the time at which it can take no more.
     private(set) var start: Int = 0
     private(set) var deadline: Int64 = .max
-    /// Its rows. Each has the place of the one before it of the same variable, or −1.
+    /// The rows matched so far. Each has the index of the previous row of the same variable, or −1.
     private(set) var matched: [(variable: Int, previous: Int)] = []
     private var lasts: [Int]
     private var choices: [(step: Int, count: Int)] = []
@@ -25,7 +25,7 @@ final class PatternSearch {
     private var furthest: Int = 0
     private var tries: Int = 0
     private var meter = LongWork.Meter()
-    /// Of the last matched row, once ``run(_:budget:)`` has asked for it.
+    /// The verdict on the last matched row, once ``run(_:budget:)`` has asked for it.
     var verdict: PatternRows.Verdict?
 
     /// These limits apply to one attempt at a match.

@@ -9,7 +9,7 @@ final class CSVWriter: RowWriter {
     /// The key of a message whose only key column is NULL. No text has this byte.
     static let nullKey: UInt8 = 0
 
-    /// Without quotes, readers take these for NULL or for the end of the data.
+    /// Readers would take these texts for NULL or for the end of the data, unless they are quoted.
     private static let words: [[UInt8]] = ["\\N", "NULL", "null", "\\."].map { Array($0.utf8) }
 
     init(_ output: FormatOutput) {

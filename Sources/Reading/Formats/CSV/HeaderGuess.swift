@@ -110,7 +110,7 @@ struct HeaderGuess {
     /// What the data has in one column.
     private struct Column {
         let index: Int
-        /// Those that are not blank.
+        /// The cells that are not blank.
         let cells: [FieldText]
         /// Whether each record has a text here.
         let isFilled: Bool
