@@ -72,7 +72,7 @@ package struct SnapshotCheck: Sendable, Hashable, Codable {
             try await changes.ask(.replaceSnapshot)
         } catch {
             context.logger.warning(
-                "the next snapshot may be an increment on top of a damaged snapshot; verify that snapshot with `dataprism verify`",
+                "the next snapshot may be an increment on top of a damaged snapshot; check that snapshot with `dataprism verify --snapshot EPOCH`",
                 metadata: ["error": "\(error.message)"])
         }
     }
