@@ -33,7 +33,8 @@ struct Preparations {
     mutating func removeAll() { (named, bytes, recent) = ([:], 0, [:]) }
 }
 
-/// Prepared statements, for the protocol and for PREPARE and EXECUTE.
+/// Prepares, describes and runs statements for the extended query protocol. SQL's `PREPARE` and `EXECUTE` build on
+/// this, in `SQLSession+NamedStatements.swift`.
 extension SQLSession {
     /// Parses and describes one statement. `parameterOIDs` are the types that the client declares; 0 leaves one open.
     /// With a `name` that is not empty, the session keeps it until it is deallocated.
@@ -88,7 +89,7 @@ extension SQLSession {
     }
 
     /// The statement with the texts of its arguments in place of its parameters.
-    private func parse(_ known: PreparedStatement, with arguments: [Datum]) async throws(SessionError)
+    func parse(_ known: PreparedStatement, with arguments: [Datum]) async throws(SessionError)
         -> ParsedStatement?
     {
         try await statements(known.text, arguments.map { $0.isNull ? nil : TextFormat.string($0) }).rest.first
@@ -113,7 +114,7 @@ extension SQLSession {
         return column
     }
 
-    private func prepare(_ text: String, declared: [ColumnSchema?]) async throws(SessionError) -> PreparedStatement {
+    func prepare(_ text: String, declared: [ColumnSchema?]) async throws(SessionError) -> PreparedStatement {
         if let shared: PreparedStatement = await prepareShared(text, declared: declared) { return shared }
         let all: ArraySlice<ParsedStatement> = try await statements(text, nil).rest
         guard all.count <= 1 else {
@@ -174,9 +175,9 @@ extension SQLSession {
         return made
     }
 
-    private static let anyText: ColumnSchema = ColumnSchema(name: "", type: .text)
+    static let anyText: ColumnSchema = ColumnSchema(name: "", type: .text)
 
-    private func catalogForDescribing() async -> Catalog {
+    func catalogForDescribing() async -> Catalog {
         if let own: Catalog = transaction?.work.catalogForRows { return own }
         return await backend.catalogForQueries()
     }
@@ -203,145 +204,13 @@ extension SQLSession {
         }
     }
 
-    // MARK: Planning once
-
-    /// The meaning of a statement for this run.
-    ///
-    /// - Parameter limited: the catalog as far as the client may use its present rows.
-    func plan(_ given: ParsedStatement, _ limited: Catalog) async throws(SessionError) -> BoundStatement {
-        let bound: BoundStatement
-        do { bound = try await planOnce(given, hidingFormerRows(in: limited)) } catch {
-            throw error.message.hasSuffix(Self.rightsAreNewer) ? Self.concurrent(Self.rightsAreNewer) : error
-        }
-        guard transaction != nil, rights?.policy.access.rowSecurity != nil else { return bound }
-        return bound.withPolicies(at: WallClock.microseconds)
-    }
-
-    /// The meaning of a prepared statement is kept, and gets the values of this run.
-    private func planOnce(_ given: ParsedStatement, _ catalog: Catalog) async throws(SessionError) -> BoundStatement {
-        guard let (kept, values) = given.kept else { return try await compile(given, catalog) }
-        // Such a plan is only for this one run.
-        guard catalog.answers.isEmpty, settings.asOf == nil || rights == nil else {
-            var own: ParsedStatement = given
-            own.parameters = Parameters(
-                kept.parameters.map(catalog.withPresentLabels), values: values, areLiterals: true)
-            return try await compile(own, catalog)
-        }
-        let generation: Int = generation(of: catalog)
-        let entry: CachedPlan.Entry? = kept.entry.flatMap { $0.generation == generation ? $0 : nil }
-        if let entry, entry.fits(values), let bound = entry.bound?.given(values) {
-            return bound
-        }
-        var statement: ParsedStatement = given
-        var made: BoundStatement?
-        var general: BoundStatement?
-        let types: [ColumnSchema] = kept.parameters.map(catalog.withPresentLabels)
-        let found: Parameters = Parameters(types, values: values)
-        if entry == nil || entry?.bound != nil {
-            statement.parameters = found
-            do { general = try await compile(statement, catalog) } catch {
-                // With the values in their places, the statement may fit after all. If not, that error is the plainer one.
-                guard !values.isEmpty, error.code != .queryCanceled else { throw error }
-            }
-            made = general?.given(values)
-        }
-        if made == nil {
-            statement.parameters = Parameters(types, values: values, areLiterals: true)
-            general = nil
-        }
-        let bound: BoundStatement = if let made { made } else { try await compile(statement, catalog) }
-        guard (kept.columns ?? []).describes(bound.columns ?? []) else { throw Self.changedResult }
-        kept.entry = CachedPlan.Entry(general, generation: generation, fixed: found.fixed ?? [:])
-        return bound
-    }
-
-    /// Catalogs that share their memory are compared in no time.
-    func generation(of given: Catalog) -> Int {
-        let catalog: Catalog = withTemporary(given)
-        let isSame: Bool =
-            prepared.basis.map {
-                $0.policy === rights?.policy && $0.session == rights?.session && $0.style == settings.style
-                    && $0.searchPath == settings.searchPath
-                    && $0.catalog == catalog
-            } ?? false
-        if !isSame { prepared.generation += 1 }
-        prepared.basis = (catalog, rights?.policy, rights?.session, settings.style, settings.searchPath)
-        return prepared.generation
-    }
-
-    /// Drivers prepare the statement again when they see this routine's name.
-    private static var changedResult: SessionError {
-        var error: SessionError = SessionError(
-            .statement, .featureNotSupported, "cached plan must not change result type")
-        error.routine = "RevalidateCachedQuery"
-        return error
-    }
-
-    // MARK: PREPARE and EXECUTE
-
-    func prepare(_ text: String, named name: String, types: [ColumnSchema]) async throws(SessionError) {
-        let made: PreparedStatement
-        do {
-            // Over HTTP, a statement is only its text: it need not fit before it runs, and arguments are like literals.
-            if !beginsImplicitly, types.isEmpty, let statement = try await statements(text, nil).rest.first {
-                let parameters: [ColumnSchema] = Array(repeating: Self.anyText, count: statement.parameterCount)
-                made = PreparedStatement(text, statement, parameters: parameters, columns: nil, plan: nil)
-            } else {
-                made = try await prepare(text, declared: types)
-            }
-        } catch var error {
-            error.position = nil
-            throw error
-        }
-        try keep(made, as: name)
-    }
-
-    func execute(named name: String, _ arguments: [ExpressionSyntax], explainedBy explain: ParsedStatement? = nil)
-        async throws(SessionError) -> StatementResult
-    {
-        let known: PreparedStatement = try statement(named: name)
-        // It could lead back to itself.
-        let executes: Bool = if case .execute? = known.command { true } else { known.statement?.explainedCall != nil }
-        if executes {
-            throw SessionError(.statement, .featureNotSupported, "EXECUTE of another EXECUTE is not supported")
-        }
-        if beginsImplicitly, !known.parameters.isEmpty, arguments.count != known.parameters.count {
-            var error: SessionError = SessionError(
-                .statement, .syntaxError, "wrong number of parameters for prepared statement \"\(name)\"")
-            error.detail = "Expected \(known.parameters.count) parameters but got \(arguments.count)."
-            throw error
-        }
-        guard arguments.count >= known.parameters.count else { throw Self.wrongCount(arguments.count, known) }
-        let types: [DataType?] = known.parameters.map { known.plan == nil ? nil : $0.type }
-        let style: TextStyle = settings.style.forPlans
-        let values: [Datum] = try await compile(bytes: types.isEmpty ? nil : text.utf8.count) { () throws(SQLError) in
-            try SQLCompiler.values(of: arguments, as: types, style: style, clock: WallClock.microseconds)
-        }
-        do throws(SessionError) {
-            guard let explain, let statement: ParsedStatement = known.statement else {
-                return try await execute(known, arguments: values)
-            }
-            if known.plan == nil, let whole: ParsedStatement = try await parse(known, with: values) {
-                return try await execute([explain.explaining(whole)])[0]
-            }
-            var explained: ParsedStatement = explain.explaining(statement)
-            let catalog: Catalog = await catalogForDescribing()
-            explained.parameters = Parameters(
-                known.parameters.map(catalog.withPresentLabels), values: values, areLiterals: true)
-            return try await execute([explained])[0]
-        } catch var error {
-            error.position = nil
-            throw error
-        }
-    }
-
-    private static func wrongCount(_ count: Int, _ known: PreparedStatement) -> SessionError {
+    static func wrongCount(_ count: Int, _ known: PreparedStatement) -> SessionError {
         SessionError(
             .statement, .undefinedParameter,
             "the statement has \(known.parameters.count) parameters, but \(count) values")
     }
 
-    private func keep(_ statement: PreparedStatement, as name: String) throws(SessionError) {
+    func keep(_ statement: PreparedStatement, as name: String) throws(SessionError) {
         guard prepared.named[name] == nil else {
             throw SessionError(.statement, .duplicatePreparedStatement, "prepared statement \"\(name)\" already exists")
         }
