@@ -27,7 +27,7 @@ package actor ViewShard {
     /// For a table that borrows, the lender's rows in the borrower's columns.
     private(set) var borrowed: BorrowedRows?
     var indexing: Indexing = Indexing()
-    private(set) var clock: ShardClock = ShardClock()
+    private(set) var clock = ShardClock()
     /// Versions below this are not kept.
     var forgotten: Epoch = .min
     /// Set if the view is no longer kept up to date: the only epoch that can still be read, if there is one.

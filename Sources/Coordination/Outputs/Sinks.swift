@@ -421,10 +421,9 @@ internal import Logging
         } else if let reason = state.suspension(of: sink.relation) ?? epochs.lostReason(sink.relation, state) {
             (status.state, status.lastError) = (.waiting, reason)
         } else if epochs.sinks.awaitingSnapshot.contains(sink.id) {
-            (status.state, status.lastError) = (
-                .waiting,
+            status.state = .waiting
+            status.lastError =
                 "the first records of its input were deleted, so it begins once a snapshot contains its input's rows"
-            )
         }
         return status
     }
