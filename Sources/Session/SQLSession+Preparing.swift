@@ -175,7 +175,7 @@ extension SQLSession {
         return made
     }
 
-    static let anyText: ColumnSchema = ColumnSchema(name: "", type: .text)
+    static let anyText = ColumnSchema(name: "", type: .text)
 
     func catalogForDescribing() async -> Catalog {
         if let own: Catalog = transaction?.work.catalogForRows { return own }
