@@ -61,7 +61,7 @@ import Testing
             let error = await #expect(throws: CoordinationError.self) {
                 try await ClusterNode.with(log) { _ in }
             }
-            #expect(error?.code == .log && error?.message.contains("folded state") == true)
+            #expect(error?.code == .log && error?.message.contains("compacted state") == true)
         }
     }
 

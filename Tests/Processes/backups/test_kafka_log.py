@@ -190,7 +190,7 @@ def test_a_backup_brings_back_a_lost_kafka(site, folder):
     shutil.rmtree(folder / "a")
     node.command("verify", "--backup", folder / "backups")
     assert "total: 1 rows" in node.command("backup", "restore", folder / "backups", "--test", "--data", folder / "trial")
-    assert "lost are" in node.command("backup", "restore", folder / "backups", "--data", folder / "none", *site.flags("b"))
+    assert "after that time are lost" in node.command("backup", "restore", folder / "backups", "--data", folder / "none", *site.flags("b"))
     node = site.start("b")
     assert node.sql(RECORDS) == before
     push(node, [40])

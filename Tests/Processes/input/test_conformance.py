@@ -216,7 +216,7 @@ def test_connections_and_columns_from_the_source(bare, broker):
         ("CREATE CONNECTION c WITH (connector = 'kafka')", "needs option"),
         ("CREATE CONNECTION c WITH (connector = 'generator')", "has no connections"),
         ("ALTER CONNECTION other SET (sasl_password = 'hunter2')", "where the secret is"),
-        ("ALTER CONNECTION other SET (topic = 't')", "not one of a connection"),
+        ("ALTER CONNECTION other SET (topic = 't')", "not an option of a connection"),
         ("CREATE SOURCE s (id int) WITH (connection = 'other', brokers = 'b')", "belongs to connection"),
         ("CREATE SOURCE s WITH (connection = 'other', topic = 'absent')", "there is no topic"),
         ("CREATE SINK s FROM events WITH (connection = 'otter', topic = 't')", "does not exist"),

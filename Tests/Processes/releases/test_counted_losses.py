@@ -92,11 +92,11 @@ def test_refused_rows_are_counted_in_views_and_targets(bare: Bare, pipeline: Non
 def test_drops_and_a_shorter_retention_are_counted(bare: Bare, clock: Clock, pipeline: None) -> None:
     assert '10 of 10 from "t", 7 of 7 from "sums", 1 of 1 from "slots"\n' in blocked(step(bare, "plan", "CREATE TABLE u (other text)")[1])["drop:t"]
     column = blocked(step(bare, "plan", "CREATE TABLE t (id int) WITH (partitions = 1)")[1])["drop:t.amount"]
-    assert '10 rows have a value in it. Rows that go: 7 of 7 from "sums"' in column
+    assert '10 rows have a value in it. Rows that would be lost: 7 of 7 from "sums"' in column
     clock.shift(7200)
     bare.sql("INSERT INTO t VALUES (11, 11)")
     shorter = project().replace("partitions = 1", "partitions = 1, retention = '1 hour'")
-    assert '10 of 11 from "t". No row goes from a view or a target' in blocked(step(bare, "plan", shorter)[1])["retention:t"]
+    assert '10 of 11 from "t". Views and the targets of sinks keep their rows' in blocked(step(bare, "plan", shorter)[1])["retention:t"]
 
 
 def test_a_shorter_retention_deletes_nothing_while_it_can_be_rolled_back(bare: Bare) -> None:
@@ -205,7 +205,7 @@ def lose(bare: Bare, loss: str) -> psycopg.Connection:
 @pytest.mark.parametrize("choice", ["undo", "go on"])
 def test_a_change_needs_consent_to_end_the_undo_of_a_loss(bare: Bare, loss: str, change: str, choice: str) -> None:
     db = lose(bare, loss)
-    with pytest.raises(psycopg.Error, match=r'release 1 can no longer be rolled back, so what it has taken from "(sums|k)" is gone') as refusal:
+    with pytest.raises(psycopg.Error, match=r'release 1 can no longer be rolled back, so the data that it has removed from "(sums|k)" is gone') as refusal:
         db.execute(change)
     assert "'release:1'" in refusal.value.diag.message_hint
     db.execute("ROLLBACK")

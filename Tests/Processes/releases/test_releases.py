@@ -61,7 +61,7 @@ def test_a_slip_is_blocked_mended_switched_and_rolled_back(node, postgres, folde
     assert [(line["name"], line["change"]) for line in json.loads(text)["relations"]] == [("large", "changed"), ("revenue", "follows"), ("mine", "follows")]
     assert "follows large" in release(node, "plan", new)[1]
     code, text = release(node, "apply", new)
-    assert (code, "they gather where amount = 100" in text, "they gather where region = 'north'" in text) == (3, True, True)
+    assert (code, "the differences gather where amount = 100" in text, "the differences gather where region = 'north'" in text) == (3, True, True)
     code, text = release(node, "diff", "--samples", 1000, "--json")
     diff = json.loads(text)
     assert (code, [rule["holds"] for rule in diff["rules"]]) == (3, [True, False])
