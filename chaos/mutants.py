@@ -34,7 +34,7 @@ package enum Planted {
 # In `new`, OLD stands for the replaced text, and ON for whether the mutant is switched on.
 Mutant = namedtuple("Mutant", "nodes nemesis file old new")
 SHARD, APPLY = "Actors/View/ViewShard.swift", "shard.onOwnThread(with: delta) { $0.apply($1) }"
-APPENDS = "Coordination/Serving/Appends.swift"
+APPENDS = "Coordination/Writing/Appends.swift"
 MUTANTS = {
     "drop-delta": Mutant(
         1, "slow-disk", SHARD, APPLY,
