@@ -40,6 +40,14 @@ package struct ReadingRules: Hashable, Sendable {
     private func includes(_ version: ReadingRules) -> Bool { number >= version.number }
 }
 
+extension ReadingRules: Encodable {
+    /// Encodes the plain number, which is part of the hash that the archive stores with each segment.
+    package func encode(to encoder: any Encoder) throws {
+        var container = encoder.singleValueContainer()
+        try container.encode(number)
+    }
+}
+
 // MARK: - What version 2 changed
 
 extension ReadingRules {
