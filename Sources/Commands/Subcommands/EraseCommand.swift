@@ -24,7 +24,7 @@ struct EraseCommand: AsyncParsableCommand {
     @Flag(help: "Do not ask.")
     var yes: Bool = false
 
-    @Flag(help: "Build views again even if they lose what came of records that a retention has deleted.")
+    @Flag(help: "Build views again even if they lose the results of records that a retention has deleted.")
     var acceptLoss: Bool = false
 
     @OptionGroup var flags: ClientFlags

@@ -64,7 +64,8 @@ struct PipelineWatch: Sendable {
                 node.edited.forget()
             } catch {
                 guard !Task.isCancelled else { return }
-                (event, message) = ("not released", "\(error)\nthe last version goes on running")
+                event = "not released"
+                message = "\(error)\nthe last version goes on running"
             }
             display.announce(event, message)
         }

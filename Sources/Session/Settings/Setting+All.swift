@@ -57,7 +57,7 @@ extension Setting {
         },
         Setting(
             name: "accept_loss",
-            summary: "Whether an amendment or a sink's new input may lose what came of deleted records.",
+            summary: "Whether an amendment or a sink's new input may lose the results of deleted records.",
             kind: .enum,
             choices: ["off", "on"]
         ) {

@@ -24,7 +24,7 @@ function planned(line) {
   return h('div', 'finding',
     h('div', 'lead', badge(line.change), h('strong', '', line.name), muted(line.formerName ? `was ${line.formerName}` : line.kind.toLowerCase()),
       h('span', 'when', cost)),
-    line.missingBefore && notice('warn', `It would lack what came of the records before ${line.missingBefore}.`),
+    line.missingBefore && notice('warn', `It would lack the results of the records before ${line.missingBefore}.`),
     trial && trial.refused > 0 && notice('warn', `It refuses ${count(trial.refused)} of the newest ${count(trial.read)} records: ${trial.reasons.join('; ')}`),
     line.change === 'changed' && h('div', 'columns', version(before, after, 'del'), version(after, before, 'ins')));
 }
