@@ -142,7 +142,7 @@ package struct SessionBackend: Sendable {
 
     /// What the operators of views have done, as lines for EXPLAIN ANALYZE.
     ///
-    /// A line ends with the operator's part of the SQL if the client may see the definition of the operator's view.
+    /// A line ends with the operator's part of the SQL if the client may see the definitions that it comes from.
     func maintenance(of relations: [RelationID], _ catalog: Catalog, _ rights: Rights?) async -> [String] {
         let facts = await runtime.operators(of: relations)
         let nodes = facts.nodes == 1 ? "" : " on \(facts.nodesAnswered) of \(facts.nodes) nodes"
@@ -155,7 +155,8 @@ package struct SessionBackend: Sendable {
             lines.append("Maintaining \(visible.name(of: view))\(nodes), since its operators were installed:")
             for part in parts {
                 var line: String = "  \(part.id.rawValue) \(part.kind): \(PlanText.description(part))"
-                if let owner: RelationID = graph[part.id]?.owner, rights?.allows(.steer(owner), in: catalog) != false,
+                if let owner: RelationID = graph[part.id]?.owner,
+                    text.definitions(behind: owner).allSatisfy({ rights?.allows(.steer($0), in: catalog) != false }),
                     let sql: String = text.part(of: part.id)
                 {
                     line += "; SQL: \(sql)"

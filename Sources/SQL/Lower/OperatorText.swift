@@ -10,6 +10,21 @@ package struct OperatorText {
 
     package init(_ catalog: Catalog, nodes: [OperatorID: GraphNode]) { (self.catalog, self.nodes) = (catalog, nodes) }
 
+    /// The relations whose SQL the operators of `owner` can reveal: `owner` itself, and the plain views and functions
+    /// that were inlined into it. A client may see these operators' SQL only if it may see all of these definitions.
+    package func definitions(behind owner: RelationID) -> Set<RelationID> {
+        var found: Set<RelationID> = [owner]
+        var open: [RelationID] = catalog[owner]?.dependencies ?? []
+        while let id = open.popLast() {
+            guard let relation = catalog[id] else { continue }
+            switch relation.kind {
+            case .view, .function: if found.insert(id).inserted { open += relation.dependencies }
+            default: break
+            }
+        }
+        return found
+    }
+
     /// - Parameter column: of a projection, the one to show. Otherwise it shows all that it computes.
     package mutating func sql(of id: OperatorID, column: Int? = nil) -> String? {
         guard let node: GraphNode = nodes[id] else { return nil }

@@ -169,6 +169,16 @@ def test_explain_analyze_and_why_tie_operators_to_the_sql(bare: Bare) -> None:
     told = operators(ada, "best")
     assert "top-n: " in told and "SQL:" not in told
 
+    # Nor does a materialized view show its owner the SQL of another role's plain view.
+    admin = User.keeper(bare)
+    admin.sql("""CREATE VIEW some_visits AS SELECT page FROM visits WHERE n > 49123; CREATE USER bob;
+        GRANT SELECT ON some_visits TO bob; CREATE SCHEMA bobs AUTHORIZATION bob""")
+    bob = admin.token("FOR bob")
+    bob.sql("CREATE MATERIALIZED VIEW bobs.counts AS SELECT page, count(*) FROM public.some_visits GROUP BY page")
+    assert "49123" in operators(admin, "bobs.counts")
+    told = operators(bob, "bobs.counts")
+    assert "aggregate: " in told and "49123" not in told
+
 
 def test_explain_says_which_side_of_a_join_is_only_looked_up(bare: Bare) -> None:
     bare.start().sql("CREATE TABLE visits (customer int, page text); CREATE TABLE customers (id int PRIMARY KEY, tier text)")

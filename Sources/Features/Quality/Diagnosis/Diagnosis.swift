@@ -117,11 +117,15 @@ package struct Diagnosis {
             .sorted { ($0.1.busy, $0.0) > ($1.1.busy, $1.0) }
     }
 
-    /// With its SQL, for those who may see the relation's definition.
+    private func maySeeSQL(of owner: RelationID) -> Bool {
+        text.definitions(behind: owner).allSatisfy { survey.allows(.steer($0)) }
+    }
+
+    /// Names an operator, with its SQL if the client may see the definitions that the SQL comes from.
     private mutating func describe(_ id: OperatorID, _ load: Measures.Load) -> String {
         guard let node: GraphNode = survey.dependencies.nodes[id] else { return "an operator" }
         let owner: String = survey.quoted(node.owner)
-        let showsSQL: Bool = survey.allows(.steer(node.owner))
+        let showsSQL: Bool = maySeeSQL(of: node.owner)
         switch node.kind {
         case .source: return "reading the records of \(owner)"
         case .view, .sink: return "storing the rows of \(owner)"
@@ -295,7 +299,7 @@ package struct Diagnosis {
                 advice: "More nodes do not help. Add a GROUP BY, a PARTITION BY or an equality to its join.")
         }
         let inputs: [RelationID] = owner.schema == nil ? owner.dependencies : [owner.id]
-        let isShown: Bool = survey.allows(.steer(owner.id)) && inputs.allSatisfy { survey.allows(.read($0)) }
+        let isShown: Bool = maySeeSQL(of: owner.id) && inputs.allSatisfy { survey.allows(.read($0)) }
         let value: String =
             key.count == 1 ? String(hot.text.dropFirst().dropLast(hot.text.last == ")" ? 1 : 0)) : hot.text
         let columns: String = (isShown ? text.sql(of: id) : nil) ?? ""
