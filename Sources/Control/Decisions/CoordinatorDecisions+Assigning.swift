@@ -88,9 +88,7 @@ extension CoordinatorDecisions {
     /// Whether there is state to move, and all nodes are able to move it.
     private func knowsMoves(_ facts: Facts) -> Bool {
         !facts.controlState.catalog.relations.isEmpty && facts.cluster.assignment?.contains(facts.own) == true
-            && facts.cluster.registrations.allSatisfy {
-                $0.description.wire.highest >= WireVersions.moves && $0.description.isSafe != true
-            }
+            && facts.cluster.registrations.allSatisfy { $0.description.isSafe != true }
     }
 
     private func plan(for chosen: [ClusterState.Registration], _ facts: Facts) -> Assignment {
