@@ -55,7 +55,7 @@ final class APIClient {
     }
 
     static func basic(_ user: String, _ password: String) -> String {
-        "Basic " + Data("\(user):\(password)".utf8).base64EncodedString()
+        "Basic " + Base64.encode("\(user):\(password)".utf8)
     }
 
     func logIn() async throws(ConnectorError) -> HTTPHeaders {

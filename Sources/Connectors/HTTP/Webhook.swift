@@ -167,7 +167,7 @@ package struct Webhook: Sendable, Equatable {
         let id: String? = (deliveryField ?? usual).flatMap { JSONPath.text($0, in: payload ?? body) } ?? claim.id
         guard let id, !id.isEmpty else { return Delivery(payload: payload) }
         let hash: [UInt8] = Array(id.utf8).withUnsafeBytes(SHA256.hash)
-        return Delivery(key: "webhook." + Data(hash).base64EncodedString(), payload: payload)
+        return Delivery(key: "webhook." + Base64.encode(hash), payload: payload)
     }
 
     /// Returns the field `payload` of a form, or nil if the body is not such a form.

@@ -105,6 +105,6 @@ package struct S3Location: Sendable {
     private static func md5(_ body: UnsafeRawBufferPointer) -> String? {
         var sum = [UInt8](repeating: 0, count: 16)
         return EVP_Digest(body.baseAddress, body.count, &sum, nil, EVP_md5(), nil) == 1
-            ? Data(sum).base64EncodedString() : nil
+            ? Base64.encode(sum) : nil
     }
 }
