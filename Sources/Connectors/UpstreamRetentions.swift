@@ -8,7 +8,7 @@ extension KafkaConnector: RetentionReportingConnector {
     func upstreamRetention(_ probe: Probe) async throws(ConnectorError) -> UpstreamRetention {
         let (topic, metadataClient): (String, KafkaConsumer)
         do {
-            topic = probe.table?.topic ?? ""
+            topic = probe.table?.kafkaTopic ?? ""
             metadataClient = try await KafkaConsumer(KafkaAccess(probe.options, outbound, of: probe.table).settings())
         } catch {
             throw ConnectorError("\(error)")
