@@ -394,6 +394,13 @@ def test_after_a_restore_a_sink_repeats_nothing_from_before_the_backup(bare, top
     assert values(arrived(topics, "out", 3)) == [{"id": 1}, {"id": 2}, {"id": 3}]
 
 
+def test_explain_stop_asks_for_the_retention_of_the_topic_that_a_source_reads(bare, topics):
+    topics.create("in", config={"retention.ms": str(24 * HOUR)})
+    name = topics.prefix + "in"
+    bare.start().sql(f"CREATE SOURCE t (id int) WITH (connector = 'kafka', brokers = '{topics.brokers.address}', kafka_topic = '{name}')")
+    assert any(f'the retention of the Kafka topic "{name}"' in str(value) for row in bare.sql("EXPLAIN STOP t") for value in row.values())
+
+
 def test_snapshots_cover_what_the_brokers_delete_and_a_gap_is_told(bare, topics):
     topics.create("in", config={"retention.ms": str(24 * HOUR)})
     topics.send("in", numbers(10))
