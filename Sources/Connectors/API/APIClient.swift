@@ -7,7 +7,8 @@ internal import NIOCore
 internal import NIOHTTP1
 internal import Synchronization
 
-/// Asks an API. It logs in, keeps its share of the rate limit, and waits when it is told to. One task uses it.
+/// The HTTP client of the API connector and of functions that call a service. It logs in, keeps to its share of the
+/// rate limit, follows redirects, and waits when the API tells it to. Use an instance from one task only.
 final class APIClient {
     struct Answer: Sendable {
         let url: URL
@@ -18,9 +19,10 @@ final class APIClient {
 
     private let options: OptionValues
     private let outbound: OutboundAccess
-    /// Through its positions, all tasks learn of a `Retry-After`. nil for a probe.
+    /// The source's task, through whose stored positions all tasks learn of a `Retry-After`. It is nil outside a
+    /// source.
     private let task: SourceTask?
-    /// Between two requests, in microseconds.
+    /// The least time between two requests, in microseconds.
     private let spacing: Int64
     private var next: Int64
     var token: OAuthClient.Token?
@@ -102,7 +104,8 @@ final class APIClient {
         try await outbound.addresses(of: try Self.endpoint(of: url))
     }
 
-    /// With `known` addresses, the request goes out once at most. Its error `isMissing` if it has not.
+    /// Sends one request. With `known` addresses, the request goes out at most once, and the error has `isMissing` set
+    /// if the request cannot have arrived.
     func send(_ url: URL, _ headers: HTTPHeaders, form: String? = nil, to known: [String]? = nil)
         async throws(ConnectorError)
         -> HTTPClientResponse
@@ -122,7 +125,8 @@ final class APIClient {
         }
     }
 
-    /// The parts of a body. It fails if nothing comes for the timeout, or if `isWhole` and the end does not come by then.
+    /// Passes the parts of a body to `take`. Fails if nothing arrives for the length of the timeout. With `isWhole`,
+    /// the whole body must arrive within the timeout.
     func read(
         _ response: HTTPClientResponse, of url: URL, isWhole: Bool,
         _ take: (ByteBuffer) async throws(ConnectorError) -> Void
@@ -184,7 +188,8 @@ final class APIClient {
         return answer
     }
 
-    /// An answer of 2xx or 304, whose body is still to be read. Only the server of `home` gets secrets.
+    /// Asks until the answer is 2xx or 304, and returns that answer with its body unread. Only the server of `home`
+    /// gets secrets.
     func open(_ url: URL, home: URL, _ more: HTTPHeaders = [:]) async throws(ConnectorError) -> (
         url: URL, response: HTTPClientResponse
     ) {

@@ -3,7 +3,8 @@ internal import AsyncHTTPClient
 internal import Dataflow
 internal import Foundation
 
-/// Polls an HTTP API, or listens to its server-sent events.
+/// The connector `api`, whose sources poll an HTTP API or listen to its server-sent events. This type declares and
+/// checks the options and tests a connection. ``APISource`` does the reading.
 struct APIConnector: ConnectorKind {
     let outbound: OutboundAccess
 
@@ -82,7 +83,7 @@ struct APIConnector: ConnectorKind {
             guard holds || options[name] == nil else { throw OptionProblem("option \"\(name)\" \(what)", option: name) }
         }
         let url: String = (options["base_url"] ?? "") + (options["url"] ?? "")
-        // Otherwise whoever may use the connection could send its secrets anywhere.
+        // Without a base_url, whoever may use the connection could send its secrets anywhere.
         try need(options["base_url"] != nil, "connection", "must name a connection that has a base_url")
         let mode: String = options["mode"] ?? "records"
         try need(["http://", "https://"].contains(where: url.hasPrefix), "url", "must begin with http:// or https://")

@@ -4,7 +4,8 @@ internal import Foundation
 internal import NIOHTTP1
 internal import Reading
 
-/// Finds the addresses of an API's pages, and the records in them.
+/// Interprets an API source's options for paging: it builds the address of each page, and finds the JSON records and
+/// errors in an answer. It does no I/O, so polling and the test of a connection share it.
 struct APIPages: Sendable {
     let options: OptionValues
 
@@ -37,7 +38,7 @@ struct APIPages: Sendable {
         return components.url ?? url
     }
 
-    /// An array's elements, a single object, or one object on each line.
+    /// Returns the records of an answer: an array's elements, a single object, or one object on each line.
     func records(_ answer: APIClient.Answer) throws(ConnectorError) -> [[UInt8]] {
         var (path, fields): (JSONPath, JSONFields) = (JSONPath(options.text("records") ?? ""), JSONFields())
         let found: [[UInt8]]? = answer.body.withUnsafeBytes { body in
@@ -58,7 +59,8 @@ struct APIPages: Sendable {
         )
     }
 
-    /// Lines may be none at all. But an empty body as the only page must not count as a state without rows.
+    /// Whether an answer is validly empty. JSON lines may have no line at all, but with `mode = 'state'` an empty body
+    /// as the only page must not delete all rows.
     func hasNoRecords(_ answer: APIClient.Answer) -> Bool {
         answer.status == 204
             || answer.body.allSatisfy { $0 == 0x0A || $0 == 0x0D } && options.text("records") == nil
@@ -70,7 +72,7 @@ struct APIPages: Sendable {
         paging == "page" || paging == "offset" || options.text("next_field")?.contains("[-1]") == true
     }
 
-    /// Some APIs tell a failure only in the body, beside the records.
+    /// Returns the error that an answer's body reports. Some APIs report a failure only there, beside the records.
     func error(in answer: APIClient.Answer) -> String? {
         let (given, records): (String?, String?) = (options.text("error_field"), options.text("records"))
         guard given != "none", given != nil || records != nil else { return nil }
@@ -93,7 +95,7 @@ struct APIPages: Sendable {
         options.text("more_field").flatMap { JSONPath.text($0, in: answer.body) }.flatMap { Bool($0) }
     }
 
-    /// The page after one that was asked for and had so many records. nil after the last.
+    /// Returns the address of the page after `url`, whose answer had `count` records. Returns nil after the last page.
     func next(after url: URL, _ answer: APIClient.Answer, count: Int) -> URL? {
         let more: Bool? = hasMore(answer)
         if more == false { return nil }

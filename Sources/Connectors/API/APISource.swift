@@ -60,7 +60,7 @@ struct APISource: SplitSource {
             var headers: HTTPHeaders = ["Accept": "text/event-stream"]
             if !last.isEmpty { headers.add(name: "Last-Event-ID", value: String(decoding: last, as: UTF8.self)) }
             let (url, response) = try await client.open(home, home: home, headers)
-            // By that, a server says that no more will come.
+            // With status 204, a server says that no more events will come.
             if response.status.code == 204 { return }
             guard response.headers.first(name: "Content-Type")?.hasPrefix("text/event-stream") == true else {
                 throw ConnectorError("\(APIClient.shown(url)) does not answer with text/event-stream")

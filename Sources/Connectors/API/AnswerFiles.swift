@@ -5,9 +5,12 @@ internal import Log
 internal import NIOHTTP1
 internal import Reading
 
+// Lets an API source read answers that are not JSON, such as CSV or Protobuf. Each answer is written to a temporary
+// file and read with the file connector's readers, so that an API supports the same formats as files do.
+
 /// A record of a page.
 struct PageRecord: Equatable {
-    /// A JSON object, perhaps behind a mark of the log, or a refusal.
+    /// A JSON object, which may follow a prefix that marks its format, or a refusal, which begins with a zero byte.
     var bytes: [UInt8]
     var isDeletion: Bool = false
 
@@ -34,7 +37,7 @@ struct AnswerFiles {
         table.primaryKey = schema.primaryKey.compactMap { place in table.columns.firstIndex(of: schema.columns[place]) }
         table = table.timeless
         if schema.format == .csv, !table.columns.isEmpty {
-            // With that, lines become objects.
+            // With these field names, the reader turns each CSV line into a JSON object.
             table.lineage = table.lineage ?? Lineage(predecessor: table.id)
             table.lineage?.fields.ofLines = schema.columns.map(\.name)
         }
@@ -52,7 +55,7 @@ struct AnswerFiles {
             length.append(unsigned: UInt64(answer.body.count))
         }
         try file.write(length + answer.body)
-        // The next answer may be better.
+        // The error is not final, because the next answer may be readable.
         do { return try read(file.path) } catch {
             throw ConnectorError(error.message.replacing(file.path, with: APIClient.shown(answer.url)))
         }

@@ -9,7 +9,7 @@ final class OpenAIFunctionClient: FunctionClient {
     private let parameters: [String]
     private let result: ColumnSchema
     private let client: ServiceClient
-    /// Whether the service has refused the member that describes the result. Not all know it.
+    /// Whether the service has refused the request member that describes the result. Not all services know that member.
     private let isPlain = Atomic<Bool>(false)
 
     /// What such services give as the `finish_reason` of a whole answer.
@@ -187,9 +187,9 @@ final class OpenAIFunctionClient: FunctionClient {
         }
     }
 
-    /// Why a model's answer does not count, although the status is 200.
+    /// Returns the reason why a model's answer is unusable although the status is 200, or nil if the answer is usable.
     ///
-    /// - Parameter choice: the beginning of the paths.
+    /// - Parameter choice: the common prefix of the JSON paths, such as `choices[0].`.
     static func flaw(of answer: [UInt8], choice: String, content: String, _ type: DataType) -> String? {
         if let end: String = JSONPath.text(choice + "finish_reason", in: answer), !normalEnds.contains(end.lowercased())
         {
@@ -206,9 +206,10 @@ final class OpenAIFunctionClient: FunctionClient {
         return "the answer has nothing at \"\(choice + content)\""
     }
 
-    /// In the order of the arguments. It leaves out answers whose position is not that of an argument.
+    /// Sorts answers into the order of the arguments, and leaves out answers whose position is not that of an argument.
     ///
-    /// - Parameter position: its path. nil for an `index` that all answers may lack.
+    /// - Parameter position: the JSON path to an answer's position. With nil, the field `index` is used, which all
+    /// answers may lack.
     static func ordered(_ answers: [UnsafeRawBufferPointer], by position: String?) -> [UnsafeRawBufferPointer] {
         var path = JSONPath(position ?? "index")
         // Gemini leaves out a 0.

@@ -7,24 +7,25 @@ internal import Log
 internal import NIOHTTP1
 internal import Reading
 
-/// Polls an API for one parameter. A *round* reads all pages, each in an append of its own.
+/// Polls an API for one value of the option `parameters`, and appends the new records to the log. A *round* reads all
+/// pages, each in an append of its own.
 ///
-/// The split remembers each record that the next round may bring again, as a position. So a round can be repeated at
-/// any time. The cursor moves only when a round is complete, because pages need not be in order. A round with a
-/// *flaw* may have missed records: it adds those that it has, deletes nothing, and ends with an error.
+/// The split stores a hash of each record that the next round may bring again, so a round can be repeated at any time
+/// without duplicates. The cursor moves only when a round is complete, because pages need not be in order. A round with
+/// a *flaw* may have missed records: it adds the records that it has, deletes nothing, and ends with an error.
 final class PolledSplit {
     private struct Position: Codable {
         /// The highest value of the cursor's field that has come.
         var highest: Int64?
-        /// What that was after this round's first page, and after that of the last complete round. Later pages do not
-        /// count: a late record may meanwhile have come into an earlier one.
+        /// `nextCursor` is the value of `highest` after this round's first page, and `cursor` is the same for the last
+        /// complete round. Later pages do not count, because a late record may meanwhile have entered an earlier page.
         var nextCursor: Int64?
         var cursor: Int64?
         /// The split has forgotten the records below this value, so it must not take them again. Before 0.7.0, it was not stored.
         var forgotten: Int64?
         /// Without paging: the highest value in the last answer, if more records may follow it. The next round asks from there.
         var reached: Int64?
-        /// Whether these are microseconds of times that the API writes as texts.
+        /// Whether the cursor values are times in microseconds, which the API writes as texts.
         var isTime: Bool?
         /// The page at which a round with a cursor goes on, and when that round began.
         var next: URL?
@@ -62,7 +63,7 @@ final class PolledSplit {
     private static let standardOverlap: Int64 = 300
     /// The most empty pages that may follow each other.
     private static let emptyPagesMax: Int = 10_000
-    /// A time zone explains a time that is up to so many microseconds ahead.
+    /// One day in microseconds. A time zone can explain a time that is up to this far in the future.
     private static let day: Int64 = 86_400_000_000
 
     init(_ parameter: String, number: Int, _ table: FedTable, _ positions: [String: [UInt8]]) throws(ConnectorError) {
@@ -105,7 +106,7 @@ final class PolledSplit {
     /// say otherwise.
     private func isAhead(_ value: Int64, by margin: Int64 = 0) -> Bool {
         guard value > ((place.began ?? 0) + margin) / unit else { return false }
-        // Beyond the year 10000, it has another unit than seconds.
+        // A number that would lie beyond the year 10000 as seconds must have another unit.
         let isSeconds: Bool = Int64(table.schema.options["overlap"] ?? "0") == nil && value < 1 << 38
         return place.isTime == true || table.schema.options["cursor_unit"] != nil || isSeconds
     }
@@ -296,7 +297,7 @@ final class PolledSplit {
         largestAnswer = max(largestAnswer, count)
         if let hasMore: Bool = pages.hasMore(answer) { return hasMore }
         if let size: Int = options.text("page_size").flatMap({ Int($0) }) { return count >= size }
-        // A busy API always has a few new records. Going on behind them for ever would never cover the overlap.
+        // A busy API always has a few new records. Always continuing after them would never read the overlap again.
         return count == largestAnswer || !isNew
     }
 
@@ -321,8 +322,9 @@ final class PolledSplit {
         return "says that it has more records, but no next page is found. Check the options of paging"
     }
 
-    /// Forgets what cannot come again. In a whole state, those rows are gone. But a row may slip between two pages when
-    /// others come or go, so then two rounds must lack it. Returns whether a row waits for the second.
+    /// Ends a round: forgets the records that cannot come again, and with `mode = 'state'` deletes their rows. A row
+    /// may slip between two pages when other rows come or go, so with several pages two rounds must lack the row.
+    /// Returns whether a row waits for that second round.
     private func end(_ present: Set<String>, hasCursor: Bool, isPaged: Bool, _ batch: inout TaskBatch) -> Bool {
         place.cursor = place.nextCursor.map { max(place.cursor ?? .min, $0) }
         place.forgotten = floor
@@ -385,7 +387,7 @@ final class PolledSplit {
         _ whole: PageRecord, at cursor: CursorValue?, _ present: inout Set<String>, _ batch: inout TaskBatch
     ) {
         let record: [UInt8] = object(of: whole)
-        // With a zero byte, the format has refused it, and says why.
+        // A record that begins with a zero byte is a refusal by the format, and holds the reason.
         guard record.first != 0, let field: String = options.text("cursor_field") else {
             return add(whole, record, order: record.first == 0 ? place.highest ?? 0 : 0, &present, &batch)
         }

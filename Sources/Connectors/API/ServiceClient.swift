@@ -6,6 +6,9 @@ internal import NIOHTTP1
 internal import Reading
 internal import Synchronization
 
+// The HTTP side of recorded functions, which are SQL functions that call an outside service and whose answers are kept.
+// The API connector chooses a function's client here, and `ServiceClient` sends the requests for both kinds of client.
+
 extension APIConnector: ServiceConnector {
     func functionClient(parameters: [String], result: ColumnSchema, _ options: OptionValues) -> any FunctionClient {
         let client = ServiceClient(options, outbound)
@@ -20,13 +23,14 @@ final class ServiceClient: Sendable {
     struct Reply {
         let body: [UInt8]
         let status: Int
-        /// For messages.
+        /// The status and the beginning of the body, without secrets, for error messages.
         let shown: String
         /// nil if the status is good.
         let failure: CallFailure?
     }
 
-    /// What all calls share for some seconds. So secrets and names are not looked up for each.
+    /// The log-in and the addresses, which all calls share for two seconds so that they are not looked up for each
+    /// call.
     private struct Access: Sendable {
         let headers: HTTPHeaders
         let addresses: [String]
@@ -61,7 +65,7 @@ final class ServiceClient: Sendable {
             }
             answer = try await client.whole(home, try await client.send(url, headers, form: body, to: access.addresses))
         } catch {
-            // The path may have an argument.
+            // The message leaves out the path, which may contain an argument's value.
             throw CallFailure(
                 error.isMissing ? .outage : .passing, error.message.replacing(APIClient.shown(url), with: base))
         }

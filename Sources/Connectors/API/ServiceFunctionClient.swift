@@ -2,7 +2,8 @@ internal import Actors
 internal import Dataflow
 internal import Reading
 
-/// Asks an HTTP service for the answers of a recorded function, with the requests that its options describe.
+/// Calls an HTTP service for a recorded function: a SQL function whose answers are kept so that a replay gets the same
+/// results. The function's options describe the request's body and where the results lie in the answer.
 struct ServiceFunctionClient: FunctionClient {
     let parameters: [String]
     let result: DataType
@@ -68,7 +69,7 @@ struct ServiceFunctionClient: FunctionClient {
         return found
     }
 
-    /// A request that is written by hand may ask a chat model too.
+    /// Checks an answer that looks like a chat model's, because a hand-written request may ask such a model too.
     private func flaw(of answer: UnsafeRawBufferPointer) -> String? {
         let place: String = options.text("result") ?? ""
         guard place.contains("choices") || options.text("records") == "choices",

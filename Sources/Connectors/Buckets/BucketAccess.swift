@@ -3,11 +3,12 @@ internal import AsyncHTTPClient
 internal import Dataflow
 internal import Foundation
 
-/// The place in a bucket that a statement names, and the key that it may use there.
+/// Opens the S3 bucket that a source or sink names. It splits the option `path` into a folder and a pattern, and
+/// decides which key may be used: the statement's, or the node's own where that is lent.
 struct BucketAccess: Sendable {
     /// `s3://BUCKET/` and the folders before the first pattern.
     let address: String
-    /// What follows that. Empty for all objects.
+    /// The rest of the path after ``address``. It is empty if all objects are meant.
     let pattern: String
     private let options: OptionValues
     private let outbound: OutboundAccess
@@ -46,8 +47,10 @@ struct BucketAccess: Sendable {
         throw OptionProblem("the options \"access_key_id\" and \"secret_access_key\" need each other")
     }
 
-    /// - Parameter key: one to use instead of the statement's.
-    /// - Parameter isLent: whether the node's own may be used here in any case.
+    /// Opens the bucket.
+    ///
+    /// - Parameter key: a key to use instead of the statement's.
+    /// - Parameter isLent: whether the node's own key may be used for any address.
     func open(key: AWSCredentials.Key? = nil, isLent: Bool = false) async throws(ConnectorError) -> S3Bucket {
         let (id, endpoint): (String?, String?) = (options.text("access_key_id"), options.text("endpoint"))
         if key == nil, id == nil, endpoint == nil, isLent || AmbientIdentity.isLent(for: address) {

@@ -2,7 +2,8 @@ internal import Actors
 internal import Dataflow
 internal import Reading
 
-/// Reads the objects of a bucket as they appear, and writes changes to objects.
+/// The connector `s3`, which reads the objects of a bucket as they appear, and writes changes to objects. This type
+/// declares the options and tests a connection. ``BucketSource`` and ``BucketSink`` do the work.
 struct BucketConnector: ConnectorKind {
     let outbound: OutboundAccess
 

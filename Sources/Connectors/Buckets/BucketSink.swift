@@ -3,10 +3,11 @@ internal import Dataflow
 internal import Log
 internal import Reading
 
-/// Writes each batch to one object for each period of time that it has rows of.
+/// The sink that writes changes to an S3 bucket, exactly once. Each batch gives one object for each period of time,
+/// such as a day, that its rows fall into.
 ///
-/// The log records the batch first, with a note that decides all names. A batch that is written again gives the same objects
-/// with the same bytes, and a bucket shows an object whole or not at all. So each row is there once.
+/// The log records the batch first, with a note that decides all names. A batch that is written again gives the same
+/// objects with the same bytes, and a bucket shows an object whole or not at all. So each row is there once.
 struct BucketSink: SinkTarget {
     enum Period: String, CaseIterable, Sendable { case none, month, day, hour }
 

@@ -4,6 +4,9 @@ internal import Glibc
 internal import Log
 internal import Reading
 
+// The source that reads an S3 bucket. It lists the bucket again and again, downloads each new object to a temporary
+// file, and appends the object's records to the log exactly once.
+
 /// One version of an object in a bucket. Objects are read in the order of their times.
 struct BucketObject: Comparable, Sendable {
     /// The object's time by the bucket's clock, in microseconds since 1970.
@@ -15,7 +18,8 @@ struct BucketObject: Comparable, Sendable {
 
     static func < (a: BucketObject, b: BucketObject) -> Bool { (a.time, a.name) < (b.time, b.name) }
 
-    /// Passes on those that match. Names that begin with a dot or an underscore are other writers' marks and drafts.
+    /// Calls `take` for each object that matches the pattern. Names that begin with a dot or an underscore are skipped,
+    /// because they are other writers' markers and drafts.
     static func list(_ bucket: S3Bucket, _ access: BucketAccess, _ take: (BucketObject) -> Void)
         async throws(ConnectorError)
     {
@@ -58,7 +62,7 @@ struct BucketObject: Comparable, Sendable {
         return file
     }
 
-    /// An error about its local copy, as one about the object.
+    /// Rewrites an error about the object's local copy so that it names the object.
     func naming(_ error: ConnectorError, _ file: ScratchFile, _ access: BucketAccess) -> ConnectorError {
         ConnectorError(error.message.replacing(file.path, with: access.address + name), isFinal: error.isFinal)
     }

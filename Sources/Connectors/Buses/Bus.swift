@@ -7,30 +7,31 @@ internal import Actors
 protocol Bus: Sendable {
     var access: BrokerAccess { get }
 
-    /// The names of the splits. One consumer reads each.
+    /// Returns the names of the splits.
     ///
-    /// - Parameter known: those that have a position.
+    /// - Parameter known: the names of the splits that already have a stored position.
     func splits(tasks: Int, known: [String]) -> [String]
 
     /// Connects, and makes what the split needs at the broker.
     func consumer(of split: BusSplit, _ access: BrokerAccess, into messages: BusMessages) throws(ConnectorError)
         -> any BusConsumer
 
-    /// Adds up to so many messages, and takes none from the broker.
+    /// Adds up to `count` messages as samples, without consuming them at the broker.
     func sample(_ count: Int, _ access: BrokerAccess, into messages: BusMessages) throws(ConnectorError)
 
     /// Removes what the consumer of a split has made at the broker.
     func remove(_ split: BusSplit, _ access: BrokerAccess) throws(ConnectorError)
 
-    /// Whether a position means something without that.
+    /// Whether a position stays meaningful after ``remove(_:_:)``.
     var hasLastingPositions: Bool { get }
 }
 
+/// One part of a source's input, which one consumer reads.
 struct BusSplit: Sendable {
     let name: String
     /// See ``SourceTask/token``.
     let token: String
-    /// The last one that is in the log. nil for a new split.
+    /// The last position that the log has stored, or nil for a new split.
     let position: [UInt8]?
 }
 
@@ -45,7 +46,7 @@ protocol BusConsumer: AnyObject {
     /// The position after all messages that were added.
     var position: [UInt8] { get }
 
-    /// All messages that were added are safe in the log, and so is the position.
+    /// Tells the broker that all added messages are done. Call it once they and the position are safe in the log.
     func acknowledge() throws(ConnectorError)
 
     /// How many messages wait at the broker. nil if it does not say.
@@ -54,7 +55,7 @@ protocol BusConsumer: AnyObject {
 
 /// A connection through which a ``BusSink`` sends messages. After an error the connection is discarded.
 protocol BusPublisher: AnyObject {
-    /// Why the broker would not take a message. nil if it may.
+    /// Returns the reason why the broker would refuse such a message, or nil if the message may be sent.
     func refusal(route: UnsafeRawBufferPointer, bodyBytes: Int) -> BusRefusal?
 
     /// - Parameter route: a zero byte follows it, and also the `id`.
@@ -65,10 +66,10 @@ protocol BusPublisher: AnyObject {
     /// Waits until the broker has all that was sent.
     func confirm() throws(ConnectorError)
 
-    /// After an error: whether the broker has refused a message for what it is.
+    /// Whether the last error was the fault of a message, and not of the connection or the broker.
     var blamesMessage: Bool { get }
 
-    /// Says whether the broker has what the sink needs, without sending anything.
+    /// Throws if the broker lacks something that the sink needs. It sends no message.
     func look(at route: String?) throws(ConnectorError)
 
     /// Sends and reads heartbeats.

@@ -2,7 +2,8 @@ internal import Actors
 internal import Dataflow
 internal import Reading
 
-/// What the connectors of buses share: their sources, sinks and probes differ only in the library.
+/// A connector for a message broker (a *bus*): AMQP, MQTT or NATS. The sources, sinks and connection tests of these
+/// connectors differ only in the client library, so this protocol's extension implements them once.
 protocol BusConnector: ConsumingConnector {
     /// The sink's option with the routing key, topic or subject.
     static var routeOption: String { get }

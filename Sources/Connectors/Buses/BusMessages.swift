@@ -5,6 +5,9 @@ internal import Glibc
 internal import Log
 internal import Reading
 
+// Turns the messages that a broker's client library delivers into records for the log. AMQP, MQTT, NATS and the API
+// source share this code, which decompresses bodies, fills columns from routes and headers, and drops repeated ids.
+
 /// A received message. Its pointers are valid only as long as the client library keeps the message.
 struct BusMessage {
     var body: UnsafeRawBufferPointer
@@ -65,7 +68,7 @@ enum BusPart: String, CaseIterable {
         }
     }
 
-    /// The columns that options name must be there, and of a type that takes what they are for.
+    /// Checks that each column that an option names exists, and has a type that can hold its part.
     @Sendable static func check(_ schema: TableSchema) throws(OptionProblem) {
         var taken: [String] = []
         for part in allCases {
@@ -95,7 +98,7 @@ final class BusMessages {
     private(set) var count: Int = 0
     /// The ids that came last, or nil if the table's options name no id.
     var ids: RecentIDs?
-    /// If it is set, it gets the bodies, and no records are made.
+    /// If this is not nil, the bodies are collected here as samples, and no records are made.
     var samples: [[UInt8]]?
     /// How many messages had no id.
     private(set) var nameless: Int = 0
@@ -118,7 +121,8 @@ final class BusMessages {
     private var id: UInt64?
 
     private let schemas: SchemaReader?
-    /// Copies of the messages from the first whose schema must be fetched: their routes and bodies, and all else.
+    /// Copies of all messages since the first whose schema must be fetched. `waiting` has their routes and bodies, and
+    /// `details` has the rest.
     private var waiting: RecordSet = RecordSet()
     private var details: [(time: Int64?, sequence: Int64?, headers: [UInt8], id: UInt64?)] = []
 

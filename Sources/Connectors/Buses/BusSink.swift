@@ -4,10 +4,10 @@ internal import Dataflow
 internal import Log
 internal import Reading
 
-/// Sends each row of a batch as a message, and waits for the broker's confirms.
+/// The sink for AMQP, MQTT and NATS. It sends each row of a batch as a message, and waits for the broker's confirms.
 ///
 /// A message's id is made of a random text of its batch, which the log keeps, and of the message's bytes. So a repeated
-/// message has the same id, however the batch is cut, and no other message has it.
+/// message has the same id, however the batch is cut, and no other message has that id.
 actor BusSink: SinkTarget {
     private let sink: SinkDefinition
     private let format: RoutedFormat
@@ -19,7 +19,8 @@ actor BusSink: SinkTarget {
     /// The batch that is on its way, and how many of its slices have arrived.
     private var begun: (epoch: Epoch, slices: Int) = (0, 0)
     private var kept: CachedText?
-    /// Whether the broker keeps each route's last message. A row is then known by its route, so that it leaves its old one.
+    /// Whether the broker keeps each route's last message. The route then serves as the row's key, so that a row whose
+    /// route changes is removed from its old route.
     private let retains: Bool
 
     /// About so many rows or bytes are on their way at once.

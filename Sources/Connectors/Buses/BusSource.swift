@@ -4,8 +4,9 @@ internal import Log
 internal import Reading
 internal import Synchronization
 
-/// Copies the messages of a bus to the log. Each split has a connection and a thread, and repeats three steps: it takes
-/// what has come, appends that with its position, and then acknowledges it.
+/// The source for AMQP, MQTT and NATS, which copies a broker's messages to the log. Each split (one queue, session or
+/// subject) has a connection and a thread, and repeats three steps: it receives messages, appends them together with
+/// its position, and then acknowledges them.
 struct BusSource: SplitSource {
     let table: FedTable
     let bus: any Bus
@@ -61,9 +62,9 @@ struct BusSource: SplitSource {
         return names
     }
 
-    /// What `CREATE` says about a source whose broker keeps the place.
+    /// Returns the notice that `CREATE` gives for a source whose broker keeps the read position.
     ///
-    /// - Parameter inputs: how many queues it reads.
+    /// - Parameter inputs: how many queues the source reads.
     static func notice(_ table: TableSchema, inputs: Int) -> String? {
         let isShared: Bool = table.options["tasks"].flatMap { Int($0) } ?? 1 > inputs
         guard !hasIDs(table.options) else {

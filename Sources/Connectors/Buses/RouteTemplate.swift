@@ -1,9 +1,10 @@
 internal import Dataflow
 
-/// The MQTT topic, NATS subject or AMQP routing key of a row.
+/// Builds the *route* of a sink's row (its MQTT topic, NATS subject or AMQP routing key) from a template such as
+/// `orders.{region}`.
 ///
-/// A value stays within its own level of the route: a byte that would end it is written as `%` and two hexadecimal
-/// digits. Only a template that is nothing but one column has no structure of its own, and takes the value as it is.
+/// A value stays within its own level of the route: a byte that would end the level is written as `%` and two
+/// hexadecimal digits. Only a template that is nothing but one column takes the value as it is.
 struct RouteTemplate: Sendable {
     let template: RowTemplate
     /// The byte between the levels of a route.
@@ -51,10 +52,11 @@ struct RouteTemplate: Sendable {
     private func needsEscape(at index: Int, of value: [UInt8], in slot: RowTemplate.Slot) -> Bool {
         switch value[index] {
         case levelMark: return true
-        // Brokers keep the routes that begin with it for themselves.
+        // Brokers reserve the routes that begin with `$`.
         case UInt8(ascii: "$") where index == 0 && slot.isAtStart: return true
         case Self.percent:
-            // It stays as it is unless a reader could take it for an escape. The next value may begin with any digit.
+            // A percent sign stays as it is unless a reader could take it for an escape. The next value may begin with
+            // any digit.
             let following = value[(index + 1)...].prefix(2) + (slot.separator.map { $0 + "00".utf8 } ?? [])
             return following.prefix(2).count { Character(Unicode.Scalar($0)).isHexDigit } == 2
         default: return slot.looksLikeEnd(at: index, of: value)

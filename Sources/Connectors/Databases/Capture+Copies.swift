@@ -3,7 +3,10 @@ internal import Dataflow
 internal import Log
 internal import Reading
 
-/// Reads the chunks of the tables that are being copied, and joins them with the stream.
+// The part of change data capture that copies the rows which a table already has. A copy is read in *chunks* (ranges of
+// keys) while the change stream keeps running. This file starts the readers, and adds each chunk to the batch once the
+// stream has passed the chunk's snapshot.
+
 extension Capture {
     /// Adds the chunks that the stream has passed, or the difference that a second copy has found.
     func addChunks(of table: CapturedTable, _ tables: CapturedTables, to batch: inout TaskBatch)
@@ -55,7 +58,8 @@ extension Capture {
             try second.add(chunk.rows.records, chunk.rows.spooled)
             for changes in chunk.changes { try second.add(changes) }
             guard chunk.end == nil else { continue }
-            // What is still in the batch reaches the log later. The copy has these changes too, and would repeat them.
+            // The records that are still in the batch reach the log later. The copy has these changes too, and would
+            // repeat them.
             try await task.flush()
             return try second.compare(with: table.fed, removes: table.followsDeletions, task)
         }

@@ -3,10 +3,12 @@ internal import Dataflow
 internal import Log
 internal import Reading
 
-/// Lets look-ups between the tables of one connection wait while the table that they look into lacks changes.
-/// See ``RecordMarker/hold``.
+// Keeps look-up joins between the captured tables of one connection correct while a looked-up table lacks changes, such
+// as during a new copy. A *hold* is a marker in the log (`RecordMarker.hold`) that makes the events wait until that
+// table is complete again.
+
 extension Capture {
-    /// Appends the marks of new holds. They come in an append of their own, so that all events of the next one wait.
+    /// Appends the markers of new holds. They get an append of their own, so that all events of the next append wait.
     func beginHolds(_ tables: CapturedTables) async throws(ConnectorError) {
         var batch = TaskBatch()
         for (table, isDue) in dueHolds(tables) where isDue && !table.isHeld { table.setHeld(true, in: &batch) }

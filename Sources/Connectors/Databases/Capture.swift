@@ -24,7 +24,7 @@ final class Capture {
     /// The text that each table's status shows at present.
     private var shown: [String: String] = [:]
     private let watch: CatalogueWatch
-    /// The phases that the log has, by topic. nil before the first declaration.
+    /// The phases that were last declared to the log, by topic. The value is nil before the first declaration.
     private var declared: [String: SourcePhase]?
 
     /// Holds the stream offset up to which the log has synced the captured changes.
@@ -81,7 +81,8 @@ final class Capture {
             try await leases.recallAbandoned(of: tables)
             try await leases.exchange(&batch, tables)
             for table in tables.all {
-                // Before that, a column that looks new or dropped may turn out to be a renamed one.
+                // Until the stream reaches that offset, a column that looks new or dropped may turn out to be a renamed
+                // column.
                 if let changes: [SchemaChange] = table.changes, changes != table.toldChanges,
                     stream.position.offset >= table.state?.described ?? .max
                 {
@@ -163,7 +164,7 @@ final class Capture {
             known = same
             for table in all {
                 guard var state: CaptureState = table.state, state.server == old.server else { continue }
-                // These offsets mean nothing here.
+                // The old server's offsets mean nothing on the new server.
                 if max(state.since, state.described) > old.offset { state.hasGap = true }
                 (state.server, state.since, state.described) = (server, 0, 0)
                 table.state = state
@@ -225,7 +226,7 @@ final class Capture {
                 + "ALTER SOURCE \(table.fed.schema.currentName) SET (on_gap = 'continue')"
         }
         let frozen: String? = table.changes?.trouble(of: table.name, frozen: table.state?.binding.frozen)
-        // Without a dropped column, it still equals the database's table.
+        // A table that only lacks a dropped or added column still equals the database's table in its other columns.
         if table.changes?.allSatisfy({ $0.kind == .dropped || $0.kind == .added }) == false {
             failure = failure ?? frozen
         }

@@ -50,8 +50,9 @@ struct CaptureSource: SplitSource {
         try await task.append(batch)
     }
 
-    /// A table without a state leaves all earlier changes to its copy, but a look-up needs each of them. So a table that is
-    /// looked up keeps its place in the stream at a reset, unless something is wrong with it.
+    /// Returns the state that survives a reset, if any. A table without a state leaves all earlier changes to its copy,
+    /// but a look-up join needs each change. So a table that is looked up keeps its place in the stream, unless
+    /// something is wrong with it.
     private func stateToKeep(of table: FedTable, _ task: SourceTask) async throws(ConnectorError) -> CaptureState? {
         let positions: [String: [UInt8]] = try await task.positions()
         guard table.schema.use?.isLookedUpByCommits == true, table.context.options.isOn("copy"),
@@ -104,8 +105,8 @@ extension TableSchema {
     /// The name of the database table that feeds this table.
     var remoteName: String { options["table"] ?? name }
 
-    /// What a copy knows its columns by. One that was dropped and added again does not read its old values, so it has
-    /// another mark than before.
+    /// The names by which a copy knows the columns. A column that was dropped and added again does not read its old
+    /// values, so it has another mark than before.
     var columnMarks: [String] { columns.map { mark(of: $0.name) } }
 
     func mark(of column: String) -> String {

@@ -16,17 +16,19 @@ struct CaptureState: Sendable, Equatable, Codable {
         var lentRows: Int64?
         /// Whether a chunk of another node may bring back a row that the stream has deleted.
         var mayRevive: Bool?
-        /// Set if it reads only the rows that have a value in one of the columns with these ids. It removes no others.
+        /// If set, the copy reads only the rows that have a value in one of the columns with these ids, and removes no
+        /// rows.
         var only: [Int]?
         /// Set if the table has missed no change, and is read again only for columns that do not serve yet.
         var isForNewColumns: Bool?
-        /// Set if the user has ordered it for a table that has missed no change. Look-ups then need not wait for it.
+        /// Set if the user has ordered the copy for a table that has missed no change. Look-ups then need not wait for
+        /// the copy.
         var hasAllChanges: Bool?
 
-        /// Whether the rows that serve are right all the while.
+        /// Whether the rows that queries see stay correct during the copy.
         var keepsRowsRight: Bool { only != nil || isForNewColumns == true }
 
-        /// Whether it must keep the rows that it cannot replace. Only a first copy, as after a reset, is shared.
+        /// Whether the copy must keep the rows that it cannot replace. Only a first copy, as after a reset, is shared.
         var protectsRows: Bool { isShared != true && (ends ?? []).contains { $0 > 0 } }
     }
 
@@ -40,7 +42,7 @@ struct CaptureState: Sendable, Equatable, Codable {
     var sent: [RemoteColumn] = []
     /// The progress of the table's copy, or nil if the table has all its rows.
     var copy: Copy?
-    /// Whether changes were left out, so that it must be copied when it can be read again.
+    /// Whether changes were left out, so that the table must be copied when it can be read again.
     var hasGap: Bool = false
     /// The marks of our columns when the table was described.
     var columns: [String]?
@@ -57,7 +59,7 @@ struct CaptureState: Sendable, Equatable, Codable {
     var misfit: SchemaMismatch?
     /// Whether the stream has had a column that the catalogue did not show.
     var hasMissedColumn: Bool?
-    /// Whether it gets no changes, such as until one of its columns is accepted.
+    /// Whether the table gets no changes, for example until the change of a column is accepted.
     var isStopped: Bool?
     /// Why a table without a key may lack rows, until the user accepts that.
     var lack: String?

@@ -22,14 +22,14 @@ final class CapturedTable {
     var isFailing: Bool = false
     /// The ways in which the table may differ from the database's table although it gets records.
     var warnings: [String] = []
-    /// How the database's columns differ from ours, and what the log last got of that.
+    /// How the database's columns differ from ours. `toldChanges` is the last value that was appended to the log.
     var changes: [SchemaChange]?
     var toldChanges: [SchemaChange] = []
     /// See ``TableBinding/mayOverflow(_:)``.
     var mayOverflow: Bool = false
     /// The table's fingerprint in the catalogue, taken before the table was last described.
     var fingerprint: String?
-    /// Whether it has begun with the rows that were there.
+    /// Whether the table began with a copy of the database's existing rows.
     let hasOldRows: Bool
     /// The running copy, or nil if no chunks are being read.
     var copy: TableCopy? { willSet { if newValue == nil, copy?.mayRevive == true { state?.copy?.mayRevive = true } } }
@@ -50,14 +50,15 @@ final class CapturedTable {
     var committed: [PackedRecords] = []
     /// The numbers of the table's rows. The value is nil unless the rows are numbered and the numbers are known.
     var numbers: RowNumbers?
-    /// A copy of the state's, for the path of each row.
+    /// A copy of the state's `since`, which is cheaper to read for each row.
     var since: UInt64 = .max
 
     var positionName: String { Self.positionName(fed) }
     var remote: RemoteTable? { state?.binding.table }
-    /// Whether rows that come again replace those that it has.
+    /// Whether the table has a key, so that rows that are copied again replace their former versions.
     var canCopyAgain: Bool { !fed.schema.primaryKey.isEmpty }
-    /// Whether its copy goes beside the rows that serve: see ``SecondCopy``. Numbered rows come in one append anyway.
+    /// Whether the copy is collected beside the rows that queries see: see ``SecondCopy``. Numbered rows need no such
+    /// copy, because they come in one append.
     var needsSecondCopy: Bool {
         wasComplete && rows.hasKey && !rows.isNumbered && state?.copy?.keepsRowsRight == false
     }

@@ -2,7 +2,8 @@ internal import Actors
 internal import CRabbitMQ
 internal import Dataflow
 
-/// Reads queues of a broker with AMQP 0-9-1, such as RabbitMQ, and publishes changes to an exchange.
+/// Reads queues of a broker with AMQP 0-9-1, such as RabbitMQ, and publishes changes to an exchange. This type declares
+/// the options. ``AMQPConsumer`` and ``AMQPPublisher`` talk to the broker.
 struct AMQPConnector: BusConnector {
     let outbound: OutboundAccess
 
@@ -120,7 +121,8 @@ private struct AMQPBus: Bus {
         return own
     }
 
-    /// AMQP does not tell a queue's type, but RabbitMQ takes an offset only for a stream.
+    /// Consumes the queue as a stream if it is one, and otherwise as a plain queue. AMQP does not tell a queue's type,
+    /// but RabbitMQ accepts an offset only for a stream.
     private func consumer(
         of queue: String, _ stream: AMQPStream, prefetch: Int, _ access: BrokerAccess, into messages: BusMessages
     ) throws(ConnectorError) -> AMQPConsumer {

@@ -2,7 +2,8 @@ internal import Actors
 internal import CRabbitMQ
 internal import Dataflow
 
-/// Receives the messages of an AMQP queue. One acknowledgement covers a message and all messages before it.
+/// Receives the messages of an AMQP queue for a ``BusSource``, through librabbitmq. One acknowledgement covers a
+/// message and all messages before it.
 final class AMQPConsumer: BusConsumer {
     private let link: AMQPLink
     private let queue: amqp_bytes_t
@@ -19,7 +20,7 @@ final class AMQPConsumer: BusConsumer {
 
     /// The position in a stream queue, or nil if the broker keeps the position.
     private var stream: AMQPStream?
-    /// The position then. It says that the queue was there, and may go on with the bindings that it has.
+    /// The position if the queue is no stream. It records that the queue existed, and may be followed by its bindings.
     var mark: [UInt8] = [2]
 
     var position: [UInt8] { stream?.position ?? mark }

@@ -4,7 +4,8 @@ internal import CRabbitMQ
 internal import Dataflow
 internal import Glibc
 
-/// A connection to an AMQP broker, with one channel. One thread uses it.
+/// A connection to an AMQP broker, with one channel. It wraps librabbitmq's log-in, TLS and error handling for the
+/// consumer and the publisher. Use an instance from one thread only.
 final class AMQPLink {
     let state: amqp_connection_state_t
     private let address: String
@@ -37,7 +38,7 @@ final class AMQPLink {
     }
 
     deinit {
-        // Without its answer, the broker might drop the last acknowledgements.
+        // The close waits for the broker's answer, because the broker might otherwise drop the last acknowledgements.
         var limit: timeval = timeval(tv_sec: 1, tv_usec: 0)
         amqp_set_rpc_timeout(state, &limit)
         if isOpen, blocked == nil { amqp_connection_close(state, AMQP_REPLY_SUCCESS) }
@@ -56,7 +57,7 @@ final class AMQPLink {
             throw failure("cannot read the authorities' certificates: set ssl_ca_pem to a PEM file")
         }
         if let certificate: SecretFile = files[1], let key: SecretFile = files[2] {
-            // Otherwise OpenSSL would ask the terminal.
+            // Without a password, OpenSSL would ask for one on the terminal.
             amqp_ssl_socket_set_key_passwd(socket, bytes("\0").bytes.assumingMemoryBound(to: CChar.self))
             guard amqp_ssl_socket_set_key(socket, certificate.path, key.path) == 0 else {
                 throw failure("ssl_certificate_pem and ssl_key_pem are not a certificate and its key in PEM")
@@ -89,7 +90,7 @@ final class AMQPLink {
         try check(reply)
     }
 
-    /// The text for the library. It lasts as long as the link.
+    /// Copies a text into the library's representation. The copy lasts as long as the link.
     func bytes(_ text: String) -> amqp_bytes_t {
         var text: String = text
         let copy: amqp_bytes_t = text.withUTF8 { amqp_bytes_malloc_dup(amqp_bytes_t(UnsafeRawBufferPointer($0))) }

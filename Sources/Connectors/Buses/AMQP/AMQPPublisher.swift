@@ -2,7 +2,8 @@ internal import Actors
 internal import CRabbitMQ
 internal import Dataflow
 
-/// Publishes persistent messages to an exchange, with the broker's confirms.
+/// Publishes a ``BusSink``'s messages to an AMQP exchange. The messages are persistent, and count as delivered only
+/// when the broker has confirmed them.
 final class AMQPPublisher: BusPublisher {
     private let link: AMQPLink
     private let exchange: amqp_bytes_t
@@ -50,10 +51,11 @@ final class AMQPPublisher: BusPublisher {
 
     func confirm() throws(ConnectorError) {
         var (frame, deadline): (amqp_frame_t, BrokerDeadline) = (amqp_frame_t(), BrokerDeadline())
-        // All before this place are confirmed.
+        // All messages before this index are confirmed.
         var first: Int = 0
         while first < open.count {
-            // A broker that is short of memory or disk has the messages in its socket. Others would be repeats.
+            // A broker that is short of memory or disk still has the messages in its socket, so sending them again
+            // would repeat them.
             if link.blocked != nil { deadline.renew() }
             try deadline.check("the AMQP broker has not confirmed the messages")
             do throws(ConnectorError) {

@@ -10,7 +10,7 @@ internal import Log
 struct AMQPStream {
     private let queue: String
     private var last: (offset: Int64, hash: UInt64)?
-    /// Each consumer gets all messages, so only the first one of a queue takes them.
+    /// Each consumer of a stream gets all messages, so only the queue's first consumer adds them to the log.
     private let isFirstConsumer: Bool
     /// Earlier releases kept no offset. After them, reading begins at this time, in seconds since 1970.
     private let since: UInt64?

@@ -2,7 +2,8 @@ internal import Actors
 internal import CMosquitto
 internal import Dataflow
 
-/// Subscribes to topics of an MQTT broker, and publishes changes there.
+/// Subscribes to topics of an MQTT broker, and publishes changes there. This type declares the options.
+/// ``MQTTConsumer`` and ``MQTTPublisher`` talk to the broker.
 struct MQTTConnector: BusConnector {
     let outbound: OutboundAccess
 
@@ -111,7 +112,7 @@ struct MQTTBus: Bus {
         return levels.allSatisfy { $0.dropFirst(min(levels[0].count, levels[1].count)).first ?? "#" == "#" }
     }
 
-    /// The number of sessions stays, because the broker goes on sending to each.
+    /// A source keeps its first number of sessions, because the broker goes on sending to each session.
     func splits(tasks: Int, known: [String]) -> [String] {
         let count: Int = known.first?.split(separator: "/").last.flatMap { Int($0) } ?? (hasIDs ? 1 : tasks)
         return (0..<count).map { "\($0)/\(count)" }

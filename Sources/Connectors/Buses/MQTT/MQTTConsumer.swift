@@ -2,7 +2,8 @@ internal import Actors
 internal import CMosquitto
 internal import Glibc
 
-/// Receives messages with QoS 1, in a session that the broker keeps while the source is away.
+/// Receives MQTT messages with QoS 1 for a ``BusSource``. It uses a session that the broker keeps while the source is
+/// away, and reports a gap if the broker has forgotten that session.
 final class MQTTConsumer: BusConsumer {
     private let link: MQTTLink
     private let messages: BusMessages

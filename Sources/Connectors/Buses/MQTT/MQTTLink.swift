@@ -14,7 +14,8 @@ final class MQTTLink {
     private let address: String
     /// Whether the broker still had the client's session. The value is nil until the broker has answered.
     private(set) var hadSession: Bool?
-    /// What the broker has said that ends the connection, and the library's last error.
+    /// `refusal` is the broker's reason for ending the connection, and `logged` is the error that the library has
+    /// logged.
     private var refusal: String?
     private var logged: String?
     /// The subscriptions that the broker has not answered, by their packet's number.
@@ -100,7 +101,7 @@ final class MQTTLink {
             MQTTLink.link(own).hasCalled = true
             MQTTLink.link(own).onConfirm(reason)
         }
-        // Only its log says why TLS has failed.
+        // Only the library's log says why TLS has failed.
         mosquitto_log_callback_set(handle) { _, own, level, text in
             guard level == MOSQ_LOG_ERR, let text, MQTTLink.link(own).logged == nil else { return }
             MQTTLink.link(own).logged = String(cString: text)
@@ -134,7 +135,7 @@ final class MQTTLink {
 
     /// Waits until the broker has accepted the connection and the subscriptions.
     ///
-    /// - Parameter isEmpty: whether no message has come. One that has must be stored first, so the wait ends.
+    /// - Parameter isEmpty: whether no message has come. A message ends the wait, because it must be stored first.
     func awaitAnswers(while isEmpty: () -> Bool = { true }) throws(ConnectorError) {
         let deadline: BrokerDeadline = BrokerDeadline()
         while isEmpty(), hadSession == nil || !asked.isEmpty {

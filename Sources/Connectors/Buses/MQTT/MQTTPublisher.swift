@@ -2,7 +2,8 @@ internal import Actors
 internal import CMosquitto
 internal import Dataflow
 
-/// Publishes messages with QoS 1. With MQTT 5, each has its id as the user property `message_id`.
+/// Publishes a ``BusSink``'s messages to an MQTT broker with QoS 1. With MQTT 5, each message has its id as the user
+/// property `message_id`.
 final class MQTTPublisher: BusPublisher {
     private let link: MQTTLink
     private let retains: Bool
@@ -24,7 +25,7 @@ final class MQTTPublisher: BusPublisher {
         try link.awaitAnswers()
     }
 
-    /// Says so if the broker retains a message in a topic that this template can give.
+    /// Returns a description if the broker retains a message in a topic that this template can give, and otherwise nil.
     static func retainedMessages(under route: RowTemplate, _ access: BrokerAccess) throws(ConnectorError) -> String? {
         let marked: [UInt8] = route.chunks.flatMap {
             if case .text(let text) = $0 { text } else { [UInt8(ascii: "+")] }
@@ -41,7 +42,8 @@ final class MQTTPublisher: BusPublisher {
         do throws(ConnectorError) {
             try link.subscribe(filter)
             try link.awaitAnswers { !isFound }
-            // A broker sends them right after it has accepted the subscription, and does not say when it is done.
+            // A broker sends retained messages right after it has accepted the subscription, and does not say when it
+            // is done.
             let end: ContinuousClock.Instant = .now + .milliseconds(500)
             while !isFound, .now < end { _ = try link.read(within: 50) }
         } catch {

@@ -2,7 +2,8 @@ internal import Actors
 internal import Dataflow
 internal import Reading
 
-/// Reads a stream of NATS JetStream, and publishes changes to one.
+/// The connector `nats`, which reads a stream of NATS JetStream and publishes changes to a stream. This type declares
+/// the options. ``NATSConsumer`` and ``NATSPublisher`` talk to the server.
 struct NATSConnector: BusConnector {
     let outbound: OutboundAccess
 

@@ -3,10 +3,11 @@ internal import CNats
 internal import Dataflow
 internal import Glibc
 
-/// Reads one subject of a stream in order, with a durable consumer that pulls.
+/// Reads one subject of a JetStream stream in order for a ``BusSource``, with a durable pull consumer.
 ///
-/// The position is the stream's sequence, and only that decides what is new. If the server has delivered more to a task
-/// that died, these messages are read from the stream itself first. If a delivery goes missing, the task begins anew.
+/// The position is the stream's sequence number, which alone decides which messages are new. If the server has
+/// delivered later messages to a task that died, these are first read from the stream itself. If a delivery goes
+/// missing, the task begins anew.
 final class NATSConsumer: BusConsumer {
     private let link: NATSLink
     private var stream: NATSStream
@@ -16,7 +17,7 @@ final class NATSConsumer: BusConsumer {
     private let bus: NATSBus
     /// All messages up to this sequence of the stream were added.
     private var sequence: Int64 = 0
-    /// The server had delivered up to this one before this connection.
+    /// The stream sequence up to which the server had delivered before this connection.
     private var delivered: Int64 = 0
     /// The number that the server gave its last delivery.
     private var delivery: Int64 = 0
@@ -61,7 +62,8 @@ final class NATSConsumer: BusConsumer {
                 info = try remove()
             }
         }
-        // In other streams, that would delete the messages which wait for the consumer.
+        // In a stream with interest or work-queue retention, removing the consumer would delete the messages that wait
+        // for it.
         if known == nil, info != nil, !acknowledgesEach { info = try remove() }
         let isKept: Bool = info != nil
         let state: [UInt8] = if let info { info } else { try create(after: known) }
@@ -220,7 +222,7 @@ final class NATSConsumer: BusConsumer {
         replies.removeAll(keepingCapacity: true)
     }
 
-    /// What the subject for a message's acknowledgement says. The library would allocate for it.
+    /// The numbers in a message's reply subject. They are parsed here, because the library would allocate for them.
     private struct Numbers {
         var (sequence, delivery, nanoseconds, pending): (Int64, Int64, Int64, Int64) = (0, 0, 0, 0)
 

@@ -2,9 +2,10 @@ internal import Actors
 internal import CNats
 internal import Dataflow
 
-/// A connection to a NATS server, with one inbox for answers. One thread uses it.
+/// A connection to a NATS server, with one inbox for answers. It wraps the C library for the consumer and the
+/// publisher. Use an instance from one thread only.
 ///
-/// It does not connect again by itself, because what was on its way would be lost unnoticed.
+/// The link does not reconnect by itself, because messages in flight would be lost unnoticed.
 final class NATSLink {
     private(set) var connection: OpaquePointer?
     private var subscription: OpaquePointer?
@@ -32,7 +33,7 @@ final class NATSLink {
         natsOptions_SetWriteDeadline(options, milliseconds)
         natsOptions_SetPingInterval(options, milliseconds / 2)
         natsOptions_SetFailRequestsOnDisconnect(options, true)
-        // The library would print them. They are read from the connection when an answer fails to come.
+        // The library would print asynchronous errors. They are read from the connection when an answer fails to come.
         natsOptions_SetErrorHandler(options, { _, _, _, _ in }, nil)
         try logIn(access, options)
         let status: natsStatus = natsConnection_Connect(&connection, options)

@@ -2,7 +2,8 @@ internal import Actors
 internal import CNats
 internal import Dataflow
 
-/// Publishes messages to the streams that have their subjects. A stream drops a message whose id it has lately seen.
+/// Publishes a ``BusSink``'s messages to NATS JetStream, and waits until a stream has confirmed each. A stream drops a
+/// message whose id it has lately seen, which makes repeats harmless.
 final class NATSPublisher: BusPublisher {
     private let link: NATSLink
     private let payloadMax: Int
@@ -98,7 +99,8 @@ final class NATSPublisher: BusPublisher {
         }
     }
 
-    /// A row is to blame only if the sink has a stream, and that does not take the row's subject.
+    /// Finds a sent subject that no stream takes. A row is to blame only if some stream takes the sink's other
+    /// subjects.
     private func strayRow() -> ConnectorError? {
         do { try look(at: pattern) } catch { return nil }
         for subject in Set(subjects.split(separator: 0)) {

@@ -2,7 +2,8 @@ internal import Actors
 internal import Dataflow
 internal import Foundation
 
-/// A stream of JetStream, as it was when the server was asked.
+/// The settings and the range of messages of a JetStream stream, as they were when the server was asked.
+/// ``NATSConsumer`` uses them to notice lost messages, and fetches single messages through this type.
 struct NATSStream {
     let name: String
     /// When the stream was created, in the server's spelling.
