@@ -2,7 +2,9 @@ internal import Actors
 internal import Dataflow
 internal import Log
 
-/// Compares the database's tables with their last descriptions, and follows what has changed.
+// The schema-change handling of change data capture. The code compares each database table with its last description,
+// and then decides whether the table goes on, stops until a change is accepted, or must be copied again.
+
 extension CapturedTables {
     /// Returns the tables among `some` that have changed in the catalogue since the last call. The caller must examine
     /// them.
@@ -12,7 +14,8 @@ extension CapturedTables {
         return zip(some, fingerprints).filter { exchange(&$0.fingerprint, with: $1) != $1 }.map(\.0)
     }
 
-    /// Goes on with other columns of ours. Call it between two transactions.
+    /// Takes over new schemas of the source tables, as after an `ALTER TABLE` in Dataprism. Call it between two
+    /// transactions.
     func adopt(_ schemas: [String: TableSchema]) throws(ConnectorError) {
         for table in all {
             guard let schema: TableSchema = schemas[table.fed.schema.topic], schema != table.fed.schema else {
@@ -29,11 +32,12 @@ extension CapturedTables {
         }
     }
 
-    /// Describes the database's table again, and follows what has changed. What is wrong with it stops no other table.
+    /// Describes the database's table again, and follows what has changed. A problem with this table stops no other
+    /// table.
     ///
-    /// - Parameters:
-    ///   - statement: the one that the stream has reached.
-    ///   - keepsDescription: the stream has yet to reach the alterations that the catalogue shows, and will tell them.
+    /// - Parameter statement: the altering statement that the stream has reached.
+    /// - Parameter keepsDescription: whether the stream has yet to reach the alterations that the catalogue shows, and
+    /// will report them itself.
     func look(
         at table: CapturedTable, after statement: TableBinding.Alteration = .init(), keepsDescription: Bool = false
     ) throws(ConnectorError) {
@@ -49,7 +53,7 @@ extension CapturedTables {
         let (old, schema): (CaptureState?, TableSchema) = (table.state, table.fed.schema)
         if let known: RemoteTable = old?.binding.table {
             found.keepIDs(of: known, renamed: statement.renamed)
-            // What an earlier release has stored lacks details.
+            // A description that an earlier release has stored lacks details.
             let hasSameColumns: Bool = found.columns.elementsEqual(known.columns) {
                 ($0.name, $0.declared) == ($1.name, $1.declared)
             }
@@ -78,7 +82,7 @@ extension CapturedTables {
             if old == nil { return follows && schema.lineage?.retired.contains(column.name) != true }
             let before: RemoteColumn? =
                 was.id == found.id ? was.columns.first { $0.id == column.id } : was[column.name]
-            // One that was renamed aside is left over once its former name reads the new column.
+            // A column that was renamed aside is left over once its former name reads the new column.
             let wasRead: Bool =
                 old?.binding.fields(of: schema).contains {
                     $0.remote.id == before?.id && difference.altered.contains($0.own.name)
@@ -93,7 +97,8 @@ extension CapturedTables {
         let obstacle: String? = binding.obstacle(for: schema, captures: true) ?? uncaptured
         var inclusion: String?
         do throws(ConnectorError) {
-            // Also a table that has lost its key: the server would refuse its users' updates.
+            // A table that has lost its key is included anew too, because the server would otherwise refuse its users'
+            // updates.
             if found.obstacle == nil, obstacle == nil || old != nil { inclusion = try stream.include(found) }
         } catch {
             guard error != .cancelled else { throw error }
@@ -161,7 +166,7 @@ extension CapturedTables {
         } else if table.rows.isNumbered, table.numbers == nil, state.copy == nil {
             copyAgain(table, because: "it has no key, and its rows must be counted anew")
         }
-        // The server may not send its log up to there by itself.
+        // An idle server may not send its log up to that offset by itself.
         if awaitsStream(table) { _ = try (session as? PostgresSession)?.wakeStreams() }
         let sparse: [Int] = fillings.filter { $0.value == .copyOfValues }.keys.sorted()
         guard old != nil, !sparse.isEmpty else { return }
@@ -185,7 +190,7 @@ extension CapturedTables {
         return copy.ends == nil && copy.isShared != true && stream.position.offset < state.described
     }
 
-    /// Call it when more is known of the values of new columns.
+    /// Updates the reported changes for added columns. Call it when more is known about the values of these columns.
     func noteNewColumns(of table: CapturedTable) {
         guard let binding: TableBinding = table.state?.binding else { return }
         for (place, change) in (table.changes ?? []).enumerated() where change.kind == .added {
@@ -194,7 +199,8 @@ extension CapturedTables {
         }
     }
 
-    /// Returns how the columns that the source has begun to read get their values, by the ids of the database's.
+    /// Returns how the columns that the source has begun to read get their values, by the ids of the database's
+    /// columns.
     private func followNewColumns(
         _ binding: inout TableBinding, after was: RemoteTable, _ difference: TableBinding.Difference,
         of table: CapturedTable
@@ -231,9 +237,10 @@ extension CapturedTables {
 }
 
 extension RemoteTable {
-    /// For a database that does not number its columns: those with the same name are the same, and so are renamed ones.
+    /// Carries column ids over from `old`, for a database that does not number its columns. A column keeps its id if it
+    /// has the same name or was renamed.
     ///
-    /// - Parameter renamed: former names by new ones, in capitals.
+    /// - Parameter renamed: the former name of each renamed column, by its new name, in capitals.
     mutating func keepIDs(of old: RemoteTable, renamed: [String: String]) {
         guard id == 0 else { return }
         var next: Int = old.columns.map(\.id).max() ?? 0

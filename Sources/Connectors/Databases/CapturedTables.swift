@@ -44,9 +44,9 @@ final class CapturedTables {
     var hasRecords: Bool { committedBytes > 0 }
     var isFull: Bool { committedBytes >= Self.batchBytes }
 
-    /// Call it before a row of a transaction is added to a table. Returns false if the table does not want it.
+    /// Call this before a transaction's row is added to a table. Returns false if the table leaves the row to its copy.
     ///
-    /// - Parameter offset: one within the transaction's commit.
+    /// - Parameter offset: any offset within the transaction's commit.
     @inline(__always)
     func touch(_ table: CapturedTable, at offset: UInt64) throws(ConnectorError) -> Bool {
         guard offset >= table.since else { return false }
@@ -77,7 +77,7 @@ final class CapturedTables {
                 table.copy?.miss(id: id, end: end)
                 if table.rows.hasKey || table.state?.copy == nil { table.committed += spooled }
             }
-            // The stream hands it over before it reads on.
+            // Counting a full batch makes the stream hand the transaction over before it reads on.
             committedBytes += Self.batchBytes
         }
         for table in touched {

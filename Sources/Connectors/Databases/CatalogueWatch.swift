@@ -2,8 +2,9 @@ internal import Actors
 internal import Dataflow
 internal import Log
 
-/// Decides when a capture asks the database's catalogue whether its tables have changed: when the stream gives reason
-/// to doubt the last answer, and otherwise rarely.
+/// Decides when change data capture asks the database's catalogue whether the captured tables were altered.
+/// PostgreSQL's stream does not report alterations, and asking costs time. So the watch asks when the stream gives
+/// reason to doubt the last answer, and otherwise rarely.
 final class CatalogueWatch {
     private typealias Instant = ContinuousClock.Instant
 
@@ -22,7 +23,7 @@ final class CatalogueWatch {
     private var vouchingAllowed: Instant = .now
     /// When the fingerprints are read although the stream has given no reason.
     private var routineDue: Instant = .now
-    /// When a table is described although its fingerprint is the same, and how many were so far.
+    /// When the next table is described although its fingerprint is the same. `describedCount` selects that table.
     private var descriptionDue: Instant = .now + descriptionInterval
     private var describedCount = 0
     /// When a table that gets no changes is next described. A new right or setting may repair such a table, and the
@@ -63,8 +64,8 @@ final class CatalogueWatch {
         return Self.busyTimeout
     }
 
-    /// The database refuses its users' updates of a published table that has lost its key. So that is looked for at
-    /// once, but in a twentieth of the time at most.
+    /// Looks for published tables that have lost their key, because the database refuses its users' updates of such a
+    /// table. The check runs at once, but takes at most a twentieth of the time.
     private func lookForLostKeys(_ tables: CapturedTables) throws(ConnectorError) {
         let began: Instant = .now
         let ids: [UInt32] = try stream.tablesWithoutIdentity()
@@ -77,8 +78,9 @@ final class CatalogueWatch {
         }
     }
 
-    /// Call it before the records that were read go to the log. If they came behind an alteration that nobody has noticed,
-    /// such as a partition with rows that was attached, answers would show a state that the database never had.
+    /// Checks for unnoticed alterations before the records that were read go to the log. If the records came after such
+    /// an alteration, as when a partition with rows was attached, answers would show a state that the database never
+    /// had.
     func vouch(for tables: CapturedTables) async throws(ConnectorError) {
         guard tables.hasRecords else { return }
         let due: Instant = max(.now + Self.keyTimeout, vouchingAllowed)
@@ -109,7 +111,8 @@ final class CatalogueWatch {
             describedCount += 1
             descriptionDue = .now + Self.descriptionInterval
         }
-        // Such a stream tells only of the tables that it feeds, so any of its events may have made a new one.
+        // MySQL's stream reports alterations only for the tables that it feeds, so any of its events may have created a
+        // table.
         if exchange(&lastOffset, with: stream.position.offset) != stream.position.offset, stream.tellsAlterations {
             list.isInDoubt = true
         }

@@ -2,11 +2,12 @@ internal import Actors
 internal import Dataflow
 internal import Log
 
-/// The keys of a chunk's rows, taken as they arrive. So ``KeyPlacement`` need not read them from the records again.
+/// Collects the primary keys while a chunk (a range of rows) of a database table is copied. The rows can then be
+/// assigned to the log's partitions without ``KeyPlacement`` parsing the keys from the records again.
 final class ChunkKeys {
     private let columns: [(field: Int, builder: ColumnBuilder)]
 
-    /// nil if the table converts its key, or has done so.
+    /// Returns nil if the key has an unsupported type, or if the table converts its key or has done so before.
     init?(_ fields: [TableBinding.Field], of table: TableSchema) {
         columns = table.primaryKey.compactMap { place in
             fields.firstIndex {

@@ -2,7 +2,10 @@ internal import Actors
 internal import Dataflow
 internal import Synchronization
 
-/// A chunk of a table's first copy that another node, the helper, reads and appends (decision 42).
+// Lets other nodes help with the first copy of a large database table. The node that reads the change stream lends
+// chunks (ranges of keys) to helper nodes, which read them from the database and append them to the log.
+
+/// The state of one chunk that was lent to a helper (decision 42).
 ///
 /// The lease moves through the cases of ``Stage``: the chunk's bounds are found, the helper gets an ``Order``, and the
 /// helper appends the rows together with an ``Answer``. Orders and answers travel as positions in the log.
@@ -20,7 +23,7 @@ final class ChunkLease: Sendable {
     struct Answer: Sendable, Codable {
         var ticket: UInt64 = 0
         var rowCount: Int = 0
-        /// The stream has all that the helper has seen when it gets here.
+        /// Once the stream has reached this offset, it has all changes that the helper has seen.
         var offset: UInt64 = 0
         var failure: String?
         /// See ``RefusedKeys/hashes``.
@@ -32,7 +35,7 @@ final class ChunkLease: Sendable {
         case cut(Order)
         case ordered(ticket: UInt64, at: ContinuousClock.Instant)
         case answered(Answer)
-        /// The changes that its rows may have overwritten were appended again, or it was never ordered.
+        /// The changes that the chunk's rows may have overwritten were appended again, or the chunk was never ordered.
         case settled
         case abandoned
     }
@@ -55,7 +58,7 @@ final class ChunkLease: Sendable {
         }
     }
 
-    /// The names of the positions: that help is wanted, and before a helper's name, its order and its answer.
+    /// The names of the stored positions: `wanted` asks for help, and the two prefixes stand before a helper's name.
     static let (wanted, orderPrefix, answerPrefix): (String, String, String) = ("help", "order/", "answer/")
 }
 
@@ -76,7 +79,8 @@ final class ChunkLeases {
 
     init(_ task: SourceTask) { self.task = task }
 
-    /// nil if no helper is free, or if the others have their share of so many readers.
+    /// Lends the table's next chunk. Returns nil if no helper is free, or if helpers are already all but one of the
+    /// `readers`.
     func lend(_ table: CapturedTable, readers: Int) -> ChunkLease? {
         guard leases.count < readers - 1, let server: String = table.state?.server,
             let helper: String = offers.subtracting(failed).subtracting(leases.keys).randomElement()
@@ -91,7 +95,7 @@ final class ChunkLeases {
         try await forget()
     }
 
-    /// Call it before a batch is submitted, and before a copy begins.
+    /// Shuts out the helpers of abandoned leases. Call it before a batch is submitted, and before a copy begins.
     func recallAbandoned(of tables: CapturedTables) async throws(ConnectorError) {
         while let (helper, lease) = leases.first(where: { if case .abandoned = $0.value.stage { true } else { false } })
         {
@@ -135,7 +139,8 @@ final class ChunkLeases {
         }
     }
 
-    /// An empty order stays, so that the next task fences its helper if this one ends before it has.
+    /// Fences the helpers. An empty order stays in the log, so that the next task fences its helper if this task ends
+    /// first.
     private func recall(_ helpers: [String]) async throws(ConnectorError) {
         var batch: TaskBatch = TaskBatch()
         for helper in helpers { batch.set(ChunkLease.orderPrefix + helper, to: []) }

@@ -4,6 +4,9 @@ internal import Dataflow
 internal import Log
 internal import Reading
 
+// Lets `VERIFY` compare a PostgreSQL or MySQL table with the source that copies it, or with the sink that writes it.
+// The database computes checksums over buckets of rows, so that only the buckets that differ have to be read.
+
 extension DatabaseConnector: ComparingConnector {
     /// A source that polls less often cannot be waited for.
     private static let pollIntervalMax: Duration = .seconds(10)
@@ -33,7 +36,7 @@ extension DatabaseConnector: ComparingConnector {
             for change in binding.changes(of: schema) where change.kind == .replaced || change.kind == .retyped {
                 throw ConnectorError("\(remote.fullName) \(change.text), and the source has yet to accept that")
             }
-            // It may have been renamed, and a repair would then empty it.
+            // The column may have been renamed, and a repair would then empty it.
             for name in binding.unfed(of: schema) where !dropped.contains(name) {
                 throw ConnectorError(
                     "the source has not yet seen the change to \"\(name)\" in \(remote.fullName): try again")
@@ -49,7 +52,8 @@ extension DatabaseConnector: ComparingConnector {
         }
     }
 
-    /// The server cannot compute our key, so all rows are read.
+    /// Reads all rows of a table without a key, because the server cannot compute the key that ``RowNumbers`` gives
+    /// them.
     private static func numbered(_ schema: TableSchema, _ binding: TableBinding, columns: Int, _ link: DatabaseLink)
         -> ScannedSide
     {
@@ -86,7 +90,7 @@ extension DatabaseConnector: ComparingConnector {
             let fields: [TableBinding.Field] = sink.columns.enumerated().compactMap { place, own in
                 guard var remote: RemoteColumn = target.table[own.name] else { return nil }
                 var own: ColumnSchema = own
-                // These were written as JSON, into any column.
+                // The sink has written these types as JSON, whatever the type of the database's column.
                 if own.type == .json || own.type == .jsonb || session.isMySQL && own.type.element != nil {
                     (own.type, remote.type) = (.json, .json)
                 }
@@ -298,7 +302,7 @@ private struct ComparedTable: RemoteSide {
 }
 
 extension DatabaseLink {
-    /// Holds once a capture has all that the database has now.
+    /// Returns a condition that holds once the capture has appended all changes that the database has committed by now.
     fileprivate func barrier(for own: TableSchema) async throws(ConnectorError) -> RemoteSide.Barrier {
         let end: UInt64 = try await run { session throws(ConnectorError) in
             try session.query("BEGIN")

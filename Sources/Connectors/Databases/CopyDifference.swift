@@ -4,11 +4,13 @@ internal import Dataflow
 internal import Log
 internal import Reading
 
-/// The records that make a table with a key equal to a new copy of it.
+/// The records that make a table with a key equal to a new copy of the database's table. Appending only these records
+/// keeps a repeated copy from writing every row to the log again.
 ///
-/// A record of the copy is left out only if its key's last record in the log has the same bytes, and gives the same values. The
-/// values may differ where the table converts the records of former columns. Whatever is not certain is appended again, which
-/// changes no row. Rows whose records the log no longer has are removed by a sweep, and come again from the copy.
+/// A record of the copy is left out only if its key's last record in the log has the same bytes, and gives the same
+/// values. The values may differ where the table converts the records of former columns. A row in doubt is appended
+/// again, which changes nothing. Rows whose records the log no longer has are removed by a *sweep*, a marker that
+/// deletes all rows below an offset, and come again from the copy.
 struct CopyDifference: Sendable {
     /// The deletions, and then the new and the changed rows.
     var records: [PackedRecords]
@@ -152,7 +154,7 @@ private struct CopyComparison {
 
     // MARK: Reading
 
-    /// - Parameter isOfLog: whether it gets records with their offsets in the log, so that the table's past counts.
+    /// - Parameter isOfLog: whether the decoder reads records from the log, so that the table's former versions count.
     private func decoder(partition: Int, isOfLog: Bool) -> SourceDecoder {
         let schema: TableSchema = isOfLog ? serving : table.schema.present
         return SourceDecoder(schema: schema.withoutLateness, partition: partition, isAmended: isOfLog)

@@ -55,7 +55,7 @@ struct DatabaseAccess: Sendable {
     func connect() async throws(ConnectorError) -> any DatabaseSession { try kind.init(self, hosts: await hosts()) }
 
     func hosts() async throws(ConnectorError) -> [String] {
-        // Libraries take other texts for lists of hosts, or for sockets of the node's own machine.
+        // The client libraries would read any other text as a list of hosts, or as a socket on the node's own machine.
         guard host.allSatisfy({ $0.isASCII && ($0.isLetter || $0.isNumber || ".-_:".contains($0)) }) else {
             // It may be a URL with a password, so it is not shown.
             throw ConnectorError(

@@ -2,6 +2,9 @@ internal import Actors
 internal import Dataflow
 internal import Glibc
 
+// Lists the tables of a PostgreSQL or MySQL database whose names match patterns, so that `CREATE SOURCES` can make a
+// source for each table.
+
 extension DatabaseConnector: ListingConnector {
     func tables(like patterns: [String], except others: [String], _ options: OptionValues) async throws(ConnectorError)
         -> [ListedTable]

@@ -3,6 +3,9 @@ internal import Dataflow
 internal import Log
 internal import Synchronization
 
+// Finds out where a database's log ends now, and reports how far a source has read. A query that must see everything
+// committed in the database waits until the source has reached that end.
+
 extension DatabaseConnector: PositionedConnector {
     func positioning(of table: TableSchema) -> Positioning {
         // All databases of a server share its log.
@@ -63,8 +66,9 @@ struct PollEnds: EndFinder {
 }
 
 extension PostgresSession {
-    /// An asynchronous commit lies before the place of the next insert, but maybe beyond what is written. The stream
-    /// gets only what is flushed, and the server may not flush a page's header or an open transaction for a long time.
+    /// Returns the offset of the next insert into the WAL, because an asynchronous commit lies before that offset but
+    /// maybe beyond the written part. The stream gets only flushed WAL, and the server may not flush a page's header or
+    /// an open transaction for a long time, so the result says whether a flush is needed.
     func sourceEnd() throws(ConnectorError) -> SourceEnd {
         func offset(_ function: String) -> String {
             "CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE \(function)() END - '0/0'"
@@ -88,14 +92,15 @@ extension MySQLSession {
         let row = try row("SELECT @@global.\(isMariaDB ? "gtid_binlog_state" : "gtid_executed"), @@read_only", count: 2)
         var end = SourceEnd(offsets: [try endOfLog()])
         end.gtids = GTIDSet(row[0])
-        // Only a replica is read-only as a rule. One that is not gets a moment to catch up.
+        // As a rule, only a replica is read-only. A writable server may be a replica too, so it gets a moment to catch
+        // up.
         end.lag = ["0", "OFF"].contains(row[1]) ? .seconds(1) : nil
         return end
     }
 }
 
 extension CapturedTables {
-    /// What readers may count on once the log has all that the stream has given up to `position`.
+    /// Reports the progress that readers may count on once Dataprism's log has all changes up to `position`.
     func report(at position: StreamPosition) -> SourceProgress.Report {
         var obstacles: [String: SourceObstacle.Kind] = [:]
         for table in all {

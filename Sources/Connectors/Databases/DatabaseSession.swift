@@ -1,6 +1,10 @@
 internal import Actors
 internal import Dataflow
 
+// The two protocols that hide the differences between PostgreSQL and MySQL from the database connector.
+// `DatabaseSession` runs statements and spells SQL, and `ChangeStream` delivers committed changes for change data
+// capture.
+
 /// A connection to a relational database. The protocol hides what differs between PostgreSQL and MySQL, so that
 /// capture, polling, sinks and comparisons are written once.
 ///
@@ -22,8 +26,8 @@ protocol DatabaseSession: AnyObject, TransactionLister {
     // MARK: Statements
 
     @discardableResult func query(_ statement: String) throws(ConnectorError) -> [[String?]]
-    /// Adds the rows of a query to `rows`, until that has more than `bytesMax` and cannot make room. Returns whether it
-    /// has all. If not, the session is of no more use.
+    /// Adds the rows of a query to `rows`. Returns false if the encoder grows beyond `bytesMax` and cannot make room.
+    /// The session is then of no more use.
     func read(_ select: String, into rows: RowEncoder, bytesMax: Int) throws(ConnectorError) -> Bool
     /// Reads a table's description from the catalogue. Returns nil if there is no such table.
     func describe(_ name: String) throws(ConnectorError) -> RemoteTable?
@@ -31,13 +35,13 @@ protocol DatabaseSession: AnyObject, TransactionLister {
     func tables() throws(ConnectorError) -> [RemoteTable]
 
     func quoted(_ name: String) -> String
-    /// An expression for the text that ``RowEncoder`` takes.
+    /// Returns an SQL expression that gives the column's value as the text that ``RowEncoder`` expects.
     func value(of column: RemoteColumn) -> String
     /// An expression whose value is a literal for the column's value.
     func literal(of column: RemoteColumn) -> String
-    /// A condition that an index can serve: the columns come after these literals, or else not after them.
+    /// Returns a condition that an index can serve: `(columns) > (literals)` with `isAfter`, and otherwise `<=`.
     func condition(_ columns: [RemoteColumn], isAfter: Bool, _ literals: [String]) -> String
-    /// An expression for a time that is so much earlier.
+    /// Returns an SQL expression for `time` minus `microseconds`.
     func earlier(_ time: String, microseconds: Int64) -> String
     /// An expression for the present, as a column of times would have it.
     func now(for column: RemoteColumn) -> String
@@ -47,19 +51,23 @@ protocol DatabaseSession: AnyObject, TransactionLister {
 
     // MARK: Capture
 
-    /// What the server or the user lacks for capturing changes, each with what mends it.
+    /// Lists the settings and rights that are missing for capturing changes, each with its remedy.
     func missing(toCapture table: RemoteTable?, _ options: OptionValues) throws(ConnectorError) -> [String]
-    /// Returns when later snapshots see all transactions on the table that the log may have told, or will not tell.
+    /// Waits until new snapshots see every transaction on the table that the change stream may already have delivered,
+    /// or will never deliver.
     func awaitWriters(of table: RemoteTable) async throws(ConnectorError)
     /// Begins a transaction that reads the table at one moment.
     ///
-    /// - Parameter isExact: the snapshot must also know all transactions that it sees. Otherwise it may know fewer.
+    /// - Parameter isExact: whether the result must report every transaction that the read sees. Otherwise it may
+    /// report fewer.
     func beginSnapshot(of table: RemoteTable, isExact: Bool) async throws(ConnectorError) -> DatabaseSnapshot
-    /// Ends that transaction. Returns an offset that the stream will reach, behind all that the snapshot has seen.
+    /// Ends the snapshot's transaction. Returns an offset that the stream will reach, and that comes after every
+    /// transaction that the snapshot has seen.
     func endSnapshot() throws(ConnectorError) -> UInt64
     /// Where the server's log ends, for a reader who must see all that is committed.
     func sourceEnd() throws(ConnectorError) -> SourceEnd
-    /// The stream uses this session for its questions, and one of its own for the log.
+    /// Makes a change stream. It queries the catalogue through this session, and reads the database's log through a
+    /// connection of its own.
     func stream(named name: String, slot: String, _ options: OptionValues) -> any ChangeStream
 
     // MARK: Sinks
@@ -67,24 +75,24 @@ protocol DatabaseSession: AnyObject, TransactionLister {
     static var spelling: SQLSpelling { get }
     /// Whether the last error blames the values of a row.
     var hasRefusedRow: Bool { get }
-    /// Whether it says that another row has a value which must be unique.
+    /// Whether the last error was the violation of a unique constraint.
     var hasMetDuplicate: Bool { get }
     /// How many rows the last statement has changed.
     var changedCount: Int { get }
     /// Returns the schema in which a table is looked up if its name has no schema.
     func standardSchema() throws(ConnectorError) -> String
-    /// The type of a new table's column.
+    /// Returns the SQL type for a column of a new table.
     ///
-    /// - Parameter keyCount: how many columns the key has, if this is one of them. Otherwise 0.
+    /// - Parameter keyCount: the number of key columns if `column` is one of them, and otherwise 0.
     func typeName(for column: ColumnSchema, keyCount: Int) -> String
     /// The part of an `ALTER TABLE` that changes only a column's type.
     func widening(_ column: RemoteColumn, of table: RemoteTable, to type: String) throws(ConnectorError) -> String
     /// Finds out what a sink must know about `table`. `key` names the sink's key columns, and `others` its other
     /// columns.
     func traits(of table: RemoteTable, key: [String], others: [String]) throws(ConnectorError) -> TargetTraits
-    /// What follows the rows of an `INSERT`, so that they replace those with the same key, and no others.
+    /// Returns the clause that makes an `INSERT` replace the rows with the same key, and no other rows.
     func upsertClause(key: [String], others: [String], in table: RemoteTable) -> String
-    /// Deletes one of the rows for which a condition holds.
+    /// Returns a statement that deletes only one of the rows for which a condition holds.
     func deletion(ofOne condition: String, from table: String) -> String
     /// What the user lacks for writing to a table, or for creating it if it is not there.
     func missing(toWrite table: RemoteTable, exists: Bool) throws(ConnectorError) -> [String]
@@ -132,7 +140,7 @@ extension DatabaseSession {
 
 /// What a sink must know of its table, besides the columns.
 struct TargetTraits: Sendable {
-    /// Whether an index keeps just the key unique, so that a row can be changed in place.
+    /// Whether a unique index covers exactly the sink's key, so that a row can be changed with an upsert.
     var upserts: Bool = false
     /// Whether many rows may go through a temporary table.
     var allowsTemporaryTables: Bool = false
@@ -158,11 +166,11 @@ struct DatabaseSnapshot: Sendable {
 struct StreamPosition: Sendable, Equatable, Codable {
     var server: String
     var offset: UInt64
-    /// Tells the file of the offset from an earlier one of the same name. 0 if it is not known.
+    /// Distinguishes the offset's log file from an earlier file of the same name. The value is 0 if it is not known.
     var file: UInt64 = 0
-    /// The transactions before it. nil unless the log names them all.
+    /// The transactions before this position, or nil unless the database's log names them all.
     var gtids: GTIDs?
-    /// The last transaction before it, which a server with another history does not have. nil if it is not known.
+    /// The last commit before this position, which a server with another history does not have. It is nil if not known.
     var last: Commit?
 
     /// Identifies a commit. Both numbers are 0 if there is no commit.
@@ -178,13 +186,17 @@ struct StreamPosition: Sendable, Equatable, Codable {
 /// A ``Capture`` reads transactions from the stream into its ``CapturedTables``, appends them to the log together with
 /// ``position``, and confirms the offset once the log has synced it.
 protocol ChangeStream: AnyObject {
-    /// Whether another installation reads this stream. That happens if one's log is a copy of the other's.
+    /// Whether another installation of Dataprism reads this stream. That happens if one installation was started from a
+    /// copy of the other's log.
     ///
-    /// - Parameter offset: how far our log has the stream. Our own earlier tasks cannot confirm more.
+    /// - Parameter offset: the stream offset that Dataprism's log has reached. This installation's earlier tasks cannot
+    /// have confirmed more.
     func hasOtherOwner(beyond offset: UInt64?) async throws(ConnectorError) -> Bool
-    /// Begins at a position, and returns nil. If it cannot, it begins at the log's end, and returns why.
+    /// Starts the stream at `position`, and returns nil. If that is impossible, the stream starts at the end of the
+    /// database's log, and the reason is returned.
     ///
-    /// - Parameter willWait: called with that reason before it gives up what the server has kept, and waits for a new beginning.
+    /// - Parameter willWait: is called with that reason before the stream discards the changes that the server has
+    /// kept, and waits for a new starting point.
     func open(at position: StreamPosition?, server: String, willWait: (String) async throws(ConnectorError) -> Void)
         async throws(ConnectorError)
         -> String?
@@ -193,10 +205,11 @@ protocol ChangeStream: AnyObject {
     func find(_ other: StreamPosition, on server: String) throws(ConnectorError) -> StreamPosition?
     /// The position after the last transaction that was read.
     var position: StreamPosition { get }
-    /// Adds whole transactions to their tables. Returns when there are some and no more are waiting, when the tables
-    /// have enough, or after about this time. Its answer is the commit time of the last one if more are waiting.
+    /// Adds whole transactions to their tables. Returns when it has added some and no more are waiting, when the tables
+    /// are full, or after about `timeout`. If more are waiting, the result is the commit time of the last transaction
+    /// read.
     func read(into tables: CapturedTables, timeout: Duration) async throws(ConnectorError) -> Int64?
-    /// Tells the server that all before this offset is safe.
+    /// Tells the server that it may discard the changes before this offset.
     func confirm(_ offset: UInt64) throws(ConnectorError)
     /// Returns the offset at which the database's log ends now.
     func end() throws(ConnectorError) -> UInt64
@@ -207,23 +220,27 @@ protocol ChangeStream: AnyObject {
     /// Returns a text for each table that changes with every alteration that the stream does not report. This is much
     /// cheaper than describing the tables.
     func fingerprints(of names: [String]) throws(ConnectorError) -> [String]
-    /// Since when the stream has given reason to ask for ``tablesWithoutIdentity()`` again. nil if it has given none.
+    /// When the stream first saw a sign that a table may have lost its key, so that ``tablesWithoutIdentity()`` should
+    /// be called again. The value is nil without such a sign.
     var keysInDoubtSince: ContinuousClock.Instant? { get }
-    /// Since when the stream has given reason to call ``fingerprints(of:)`` again, or nil if it has given none.
+    /// When the stream first saw a sign that a table may have been altered, so that ``fingerprints(of:)`` should be
+    /// called again. The value is nil without such a sign.
     var tablesInDoubtSince: ContinuousClock.Instant? { get }
-    /// Whether a transaction that may have altered the tables may have committed before the last one that was told.
+    /// Whether an unreported alteration of a table may have committed before the last delivered transaction.
     var mayHideAlteration: Bool { get }
-    /// Call it before the fingerprints of all tables are read. It ends the doubt about them.
+    /// Clears the signs of alterations. Call it before the fingerprints of all tables are read.
     func beginLookAtTables() throws(ConnectorError)
     /// Follows the server's settings. Call it now and then.
     func checkServer() throws(ConnectorError)
-    /// Lets the binding take over the partitions that came or went without rows, before it follows this description.
-    /// Returns false if a partition may have brought rows that the log lacks.
+    /// Records in the binding which partitions were attached or removed while empty, so that they cause no new copy of
+    /// the table. Call it before the binding follows this description. Returns false if a partition may have brought
+    /// rows that the stream lacks.
     func excusePartitions(of table: RemoteTable, in binding: inout TableBinding) throws(ConnectorError) -> Bool
-    /// Notes the partitions that could go without a new copy. Call it after ``include(_:)``.
+    /// Records which partitions are empty, because removing those needs no new copy of the table. Call it after
+    /// ``include(_:)``.
     func noteEmptyPartitions(in binding: inout TableBinding, after old: RemoteTable) throws(ConnectorError)
-    /// Has the server log a table's changes. It must never make a statement of the database's users fail.
-    /// Returns a text that stays the same as long as the server does so without a gap.
+    /// Makes the server log a table's changes, in a way that never makes a statement of the database's users fail.
+    /// Returns a text that stays the same as long as the server logs these changes without a gap.
     func include(_ table: RemoteTable) throws(ConnectorError) -> String
     /// Describes the changes, of whichever table, that the database's log may lack.
     func caveat() throws(ConnectorError) -> String?

@@ -66,7 +66,7 @@ actor DatabaseSink: SinkTarget {
 
     func foreignData() async throws(ConnectorError) -> String? {
         try await link.run { [name] session throws(ConnectorError) in
-            // Opening names the rights that are missing.
+            // If rights are missing, nothing is reported here, because opening the sink names them.
             guard let found: RemoteTable = try session.describe(name),
                 try session.missing(toWrite: found, exists: true).isEmpty,
                 try !session.query("SELECT 1 FROM \(session.name(of: found)) LIMIT 1").isEmpty
@@ -98,7 +98,8 @@ actor DatabaseSink: SinkTarget {
         throw refusal
     }
 
-    /// Returns why a row was refused. nil if all have arrived, now or earlier.
+    /// Writes the rows and the marker in one transaction. Returns why a row was refused, or nil if all rows have
+    /// arrived, now or earlier.
     private static func commit(_ write: TableWrite, as mark: Marker, _ table: SinkTable, _ session: any DatabaseSession)
         throws(ConnectorError) -> ConnectorError?
     {
@@ -136,11 +137,12 @@ actor DatabaseSink: SinkTarget {
                 "\(full) has only \(done.batch) of the \(mark.batch - 1) batches that were written: its server was restored "
                     + "or replaced. Empty the table, and \(resync)")
         }
-        // A node of an earlier release does not keep it up.
+        // A node of an earlier release does not update the counter, so the counter is valid only for the last batch.
         let least: Int64 = read(counter).flatMap { $0.batch == done.batch || $0.written < 0 ? $0.written : nil } ?? 0
         let staying: Int64 = max(least - Int64(write.removedCount), 0)
         if staying > 0, try isEmpty() {
-            // A job may take a stream's rows away on purpose. So that is said once, and the next try goes on.
+            // A job in the database may remove an append-only stream's rows on purpose. So the error comes once, and
+            // the next try goes on.
             if table.sink.isAppendOnly, table.sink.key.isEmpty {
                 try store(counter, -1)
                 try session.query("COMMIT")

@@ -1,10 +1,11 @@
 internal import Actors
 internal import Dataflow
 
-/// The position that says that a captured or polled table was once complete. Each later copy is then a ``SecondCopy``.
+/// A stored position that records that a captured or polled database table was once copied completely. Queries may use
+/// the table from then on, so each later copy must be a ``SecondCopy``, which replaces the rows all at once.
 ///
-/// It outlasts a reset. Its value is the time at which the source was created, which tells the source from an earlier one over
-/// the same topic. This is a stored format.
+/// The marker outlasts a reset. Its value is the time at which the source was created, which distinguishes the source
+/// from an earlier source over the same topic. This is a stored format.
 enum FirstCopyMarker {
     static func name(_ table: FedTable) -> String { "complete/" + table.schema.topic }
 

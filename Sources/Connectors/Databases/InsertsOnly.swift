@@ -2,9 +2,12 @@ internal import Actors
 internal import Dataflow
 internal import Reading
 
+// Guards against a PostgreSQL source that would silently miss updates and deletions because its table has no key. Such
+// a source is refused unless it has the option `inserts_only`.
+
 extension RemoteTable {
-    /// Why a source would miss the updates and deletions of this table of PostgreSQL, and what to do. nil if it would
-    /// not, or if the user has accepted that. The sources of earlier releases were never asked, and go on.
+    /// Returns why a source would miss this table's updates and deletions, and what to do. Returns nil if it would not,
+    /// or if the user has accepted that. The sources of earlier releases were never checked, and go on.
     func whyOnlyInserts(reach schema: TableSchema) -> String? {
         guard id != 0, schema.primaryKey.isEmpty, schema.rules.refusesUnsafeDefinitions, !schema.takesInsertsOnly
         else {

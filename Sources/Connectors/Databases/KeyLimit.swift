@@ -1,6 +1,7 @@
 internal import Dataflow
 
-/// The range of values that a key column of the source's table can hold.
+/// Checks whether a key from a database fits the key column of the source's table, which may be narrower than the
+/// database's column.
 ///
 /// A record whose key is outside the range has no correct partition. The record is refused permanently, because
 /// otherwise it would become a row in the wrong partition when the column is widened.

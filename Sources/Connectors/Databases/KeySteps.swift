@@ -1,9 +1,11 @@
 internal import Actors
 internal import Log
 
-/// Records what each of many records does to its key, in shares of the keys that each fit into memory.
+/// A disk-backed list of *steps*, each of which says what one record does to its key: put, delete or sweep.
+/// ``CopyDifference`` replays the steps to compare a table's log with a new copy.
 ///
-/// The steps wait in a temporary file, so a table of any size can be compared with one pass over its records.
+/// The steps are divided by key into *shares* that each fit into memory, so a table of any size can be compared with
+/// one pass over its records.
 final class KeySteps {
     struct Step: BitwiseCopyable {
         enum Kind: UInt8 {

@@ -14,7 +14,8 @@ actor LinkPool {
     private var tickets: Int = 0
 
     private static let size: Int = 4
-    /// A session that is busy for longer may wait for a lock. It no longer counts, so it holds up no other sink.
+    /// A session that is busy for longer than this may be waiting for a lock. It then no longer counts towards the
+    /// pool's size, so that it holds up no other sink.
     private static let timeout: Duration = .seconds(2)
 
     /// The pools of one connector. Each lasts as long as a sink has it.

@@ -9,7 +9,7 @@ struct NewColumns: Sendable, Equatable, Codable {
     struct Column: Sendable, Equatable, Codable {
         let id: Int
         let name: String
-        /// Whether all rows that the log has without it have the same value.
+        /// Whether all rows that were logged before the column came are known to have ``value``.
         var isKnown: Bool = false
         var value: String?
     }
@@ -18,7 +18,7 @@ struct NewColumns: Sendable, Equatable, Codable {
     enum Filling { case nothing, copyOfValues, copy }
 
     private(set) var columns: [Column] = []
-    /// The names that records have had, in small letters. Their old values would show in another column of that name.
+    /// The column names that records have had, in lower case. Their old values would show in a new column of that name.
     private var written: Set<String>
     /// By the id of each declined column, the name under which it was declined. nil for none.
     private var declined: [Int: String]?

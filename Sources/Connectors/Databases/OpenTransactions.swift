@@ -1,5 +1,8 @@
 internal import Actors
 
+// Lets a polling source find the rows of slow transactions. Such rows commit with cursor values that the source has
+// already passed, so the source tracks the database's open transactions and reads back when one ends.
+
 /// A transaction of the database that may yet commit rows. This is a stored format.
 struct OpenTransaction: Equatable, Codable {
     var id: String
@@ -9,7 +12,7 @@ struct OpenTransaction: Equatable, Codable {
 
 /// A database that can say which transactions are open.
 protocol TransactionLister {
-    /// Why the list would lack transactions that write this table. nil if it has them all.
+    /// Returns why the list would lack transactions that write this table, or nil if the list is complete.
     func whyTransactionsAreHidden(_ table: RemoteTable) throws(ConnectorError) -> String?
     func openTransactions() throws(ConnectorError) -> [OpenTransaction]
 }
@@ -40,7 +43,9 @@ struct OpenTransactions: Equatable, Codable {
     /// Whether the rows of an open transaction may lie anywhere in the table.
     var reachesBeginning: Bool { entries.contains { $0.floor.value == nil } }
 
-    /// - Parameter passed: the highest cursor value from before the last look.
+    /// Takes a new list of the open transactions.
+    ///
+    /// - Parameter passed: the highest cursor value from before the last list was read.
     mutating func update(to open: [OpenTransaction], passed: String?) {
         lookCount += 1
         let openIDs = Set(open.map(\.id))
@@ -49,7 +54,7 @@ struct OpenTransactions: Equatable, Codable {
         rereadFrom = Self.lowest(ended.map(\.floor) + [rereadFrom])
         let knownIDs = Set(entries.map(\.transaction.id))
         for transaction in open where !knownIDs.contains(transaction.id) {
-            // It may be one of those that seem to have ended, in its next stage.
+            // The new id may belong to a transaction that only seems to have ended, and has entered its next stage.
             let former: Floor? = Self.lowest(ended.filter { $0.transaction.stage < transaction.stage }.map(\.floor))
             entries.append(Entry(transaction: transaction, floor: former ?? Floor(value: passed, look: lookCount)))
         }

@@ -1,5 +1,6 @@
-/// What a capture knows about the partitions of a table, so that empty ones can come and go without a new copy.
-/// This is a stored format.
+/// Tracks which partitions of a captured PostgreSQL table are empty. The change stream does not report the rows that
+/// come or go with a partition, so attaching or dropping one needs a new copy of the table unless the partition is
+/// known to be empty. This is a stored format.
 struct PartitionFacts: Sendable, Equatable, Codable {
     /// A partition seems to have been empty when it was attached. The stream has yet to confirm that.
     struct Claim: Sendable, Equatable, Codable {

@@ -3,15 +3,18 @@ internal import Dataflow
 internal import Log
 internal import Reading
 
-/// Reads the rows of a table or view whose cursor column has grown. Each pass begins at the highest value from the start of
-/// the last one. Transactions do not commit in the order of their values, so a pass goes further back when a slow one has
-/// ended (see ``OpenTransactions``). The option `overlap` adds a margin for values that the application has chosen earlier.
+/// The source that polls a database table or view instead of capturing its changes. Each poll, or *pass*, reads the
+/// rows whose cursor column (such as `updated_at`) has grown.
+///
+/// A pass begins at the highest value from the start of the last pass. Transactions do not commit in the order of their
+/// values, so a pass goes further back when a slow transaction has ended (see ``OpenTransactions``). The option
+/// `overlap` adds a margin for values that the application has chosen earlier.
 struct PollingSource: SplitSource {
     let access: DatabaseAccess
     let cursor: String
     let interval: Duration
 
-    /// Values are the database's literals. This is a stored format.
+    /// The source's stored position. Cursor and key values are the database's SQL literals. This is a stored format.
     private struct Position: Codable {
         var server: String
         /// The highest value at the start of the last pass. nil in the first pass, which reads all rows.
@@ -21,7 +24,8 @@ struct PollingSource: SplitSource {
         var after: [String]?
         /// Where our partitions ended before the first pass.
         var ends: [Int64]?
-        /// The columns of ours that have had values since the first pass began, and those that were last asked for.
+        /// `fed` has our columns that have had values since the first pass began, and `asked` the columns that were
+        /// last wanted.
         var fed: [String]?
         var asked: [String]?
         /// The id of the database's table in the last pass.
@@ -138,7 +142,8 @@ struct PollingSource: SplitSource {
         var binding: TableBinding = position.binding ?? TableBinding(table, to: fed.schema)
         table.keepIDs(of: binding.table, renamed: [:])
         let difference: TableBinding.Difference = binding.follow(table, for: fed.schema)
-        // It never sees single values that do not fit.
+        // A polling source does not notice single values that do not fit, so it assumes that a widened column
+        // overflows.
         binding.overflows = true
         let changes: [SchemaChange] = binding.judgeChanges(of: fed.schema)
         let thawed: Bool = position.binding?.frozen?.allSatisfy((binding.frozen ?? []).contains) == false
@@ -189,7 +194,8 @@ struct PollingSource: SplitSource {
         let highest: String = try session.row(
             "SELECT \(session.literal(of: column)) FROM (SELECT min(\(name)) AS \(name) FROM (\(top)) AS top) AS m",
             count: 1)[0]
-        // Without its newest rows, the table was emptied or restored. If this were asked first, `highest` could hide that.
+        // Without its newest rows, the table was emptied or restored. If this were asked first, `highest` could hide
+        // that.
         let hasGoneBack: Bool =
             position.passed == nil ? false : try session.query("\(past) AND \(name) >= \(start) LIMIT 1").isEmpty
         // The rows that do not change lack a new column.
@@ -201,7 +207,7 @@ struct PollingSource: SplitSource {
         // A pass that only fills new columns changes no row that serves.
         if isReplaced || mayFitNow, position.ends == nil { position.isSecondCopy = true }
         if !lacksColumns, isReplaced {
-            // Its owner may delete rows because we have them, as from an outbox. So ours stay.
+            // The table's owner may delete rows because Dataprism has them, as from an outbox. So our rows stay.
             (position.passed, position.after) = (nil, nil)
             position.transactions?.forgetFloors()
             known.earlier = []

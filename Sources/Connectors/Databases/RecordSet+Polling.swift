@@ -1,6 +1,9 @@
 internal import Actors
 internal import Log
 
+// Helpers with which `PollingSource` prepares the records of a poll: dropping the rows that it has appended before, and
+// cutting a large result into batches.
+
 extension RecordSet {
     /// The polled rows that pass a test. The deletion that stands before a refused row shares that row's fate.
     func filteringRows(_ isIncluded: (UnsafeRawBufferPointer) -> Bool) -> RecordSet {

@@ -3,8 +3,8 @@ internal import Dataflow
 internal import Glibc
 internal import Log
 
-/// A temporary file for records that do not fit into memory. The file goes away when none of its records is in use any
-/// more.
+/// A temporary file for the records of a large database transaction or table copy, which may not fit into memory. The
+/// file goes away when none of its records is in use any more.
 final class RecordSpool {
     /// More bytes of one transaction than this go to a file, and about so many make one chunk there.
     static let memoryBytes: Int = 16 << 20

@@ -1,13 +1,14 @@
 internal import Reading
 
-/// The keys whose newest rows were refused, so that the table has no row for them. PostgreSQL leaves unchanged long values
-/// out of an update, and for these keys the table cannot supply them.
+/// Remembers the keys of a captured table whose newest rows became dead letters, so that the table has no row for them.
+/// PostgreSQL leaves unchanged long values out of an update. For these keys the table cannot supply such values, so the
+/// update must be refused too.
 struct RefusedKeys: Sendable, Equatable {
     /// This is a stored format. Once there are too many keys, it has only ``anyKey``.
     private(set) var hashes: Set<UInt64>
 
     private static let anyKey: UInt64 = 0
-    /// The hashes are appended with the source's position whenever they change.
+    /// The set is kept small, because it is appended with the source's position whenever it changes.
     private static let countMax: Int = 1_000
 
     init(hashes: Set<UInt64> = []) { self.hashes = hashes }

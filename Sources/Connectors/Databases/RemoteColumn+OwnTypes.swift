@@ -1,9 +1,11 @@
 internal import Dataflow
 
-/// Columns whose values are texts here, but do not compare as texts: enums, addresses, and the types that Dataprism lacks.
-///
-/// ``RemoteColumn/schema(isKey:)`` says only which values a column has. That decides what fits into a column on either side.
-/// How the values compare is added here, for the sources that take their columns from the database.
+// Handles database columns whose values Dataprism stores as text but must not compare as text: enums, network
+// addresses, and types that Dataprism lacks. A column's *own type* is the type modifier that says how its values
+// compare.
+
+/// ``RemoteColumn/schema(isKey:)`` says only which values a column has, which decides what fits into a column on either
+/// side. These members add the own type, for the sources that take their columns from the database.
 extension RemoteColumn {
     /// How its texts compare. nil for a plain text, and for the types that are no texts here.
     var ownType: TypeModifier? { postgresOwnType ?? mysqlOwnType }
@@ -15,7 +17,7 @@ extension RemoteColumn {
         return column
     }
 
-    /// The type that a user should give a column for it. The source fills in the labels of an enum.
+    /// The type with which a user should declare this column. The source fills in the labels of an enum.
     var typeToDeclare: String {
         guard let ownType else { return schema().typeName }
         let brackets: String = type.element == nil ? "" : "[]"

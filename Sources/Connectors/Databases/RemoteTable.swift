@@ -2,6 +2,9 @@ internal import Actors
 internal import Dataflow
 internal import Reading
 
+// Describes a table in PostgreSQL or MySQL, as that database's catalogue shows it. Sources store such a description and
+// compare it with newer ones to notice schema changes. In this file, "the log" is the database's own change log.
+
 /// A column of a database's table.
 struct RemoteColumn: Sendable, Equatable, Codable {
     var name: String
@@ -23,7 +26,8 @@ struct RemoteColumn: Sendable, Equatable, Codable {
     /// The ``ownType`` of a PostgreSQL column.
     var postgresOwnType: TypeModifier?
 
-    /// The database may allow NULL later, and leaves out large values. So only a key needs a value.
+    /// Returns the column as Dataprism declares it. Only a key column is NOT NULL, because the database may allow NULL
+    /// later, and leaves large values out of its log.
     func schema(isKey: Bool = false) -> ColumnSchema {
         ColumnSchema(name: name, type: type, modifier: modifier, isNullable: !isKey)
     }
@@ -38,7 +42,7 @@ struct RemoteColumn: Sendable, Equatable, Codable {
 struct RemoteTable: Sendable, Equatable, Codable {
     var schema: String
     var name: String
-    /// Tells it from an earlier table of the same name. 0 if the database has no such number.
+    /// Distinguishes the table from an earlier table of the same name. The id is 0 if the database has no such number.
     var id: UInt32 = 0
     var columns: [RemoteColumn] = []
     /// The names of the columns that identify a row. Empty if there are none.
@@ -55,8 +59,8 @@ struct RemoteTable: Sendable, Equatable, Codable {
     var files: [String: String] = [:]
     /// The partitions that may have had rows when they were attached.
     var attached: [String] = []
-    /// By the id of a column that was added without a rewrite: its value in the earlier rows, unless that is NULL. nil in the
-    /// place of a text if the partitions differ.
+    /// For each column that was added without a rewrite, by id: its value in the earlier rows, unless that is NULL. The
+    /// value is nil if the partitions differ.
     var fillings: [Int: String?]?
     /// The highest id that a column has ever had.
     var lastID: Int?

@@ -39,7 +39,7 @@ final class RowEncoder {
     private(set) var hasKey: Bool = false
     /// Whether ``RowNumbers`` gives the records their keys afterwards.
     var isNumbered: Bool = false
-    /// Takes records away when a query has too many. Returns whether that may go on.
+    /// Is called when a query's records grow too large, to take some away. It returns whether the query may go on.
     var makeRoom: ((RowEncoder) -> Bool)?
     /// Collects the keys of a chunk's rows. Set it before the chunk's first row.
     var keys: ChunkKeys?
@@ -114,7 +114,7 @@ final class RowEncoder {
         recordBytesMax = min(schema.recordBytesMax, schema.use?.recordBytesMax ?? .max)
     }
 
-    /// The records so far stay.
+    /// Sets the fields of the next rows. The records that were already added stay.
     ///
     /// - Parameter frozen: the names of further columns, which each row leaves as they are.
     func use(_ fields: [TableBinding.Field], frozen: [String] = []) {
@@ -363,7 +363,7 @@ final class RowEncoder {
             guard removesFormerRows, lengths[verdict.record].value >= 0 else { continue }
             var record = Array(
                 UnsafeBufferPointer(start: buffer + start, count: Self.byteCount(lengths[verdict.record])))
-            // If such a row were let in later, the values that it keeps would be gone.
+            // If such a dead letter were accepted later, the unchanged values that it relies on would be gone.
             if record.withUnsafeBytes({ UnchangedColumns.isPrefix(of: $0) }) {
                 record = []
                 Array(refusal.text.utf8).withUnsafeBytes {

@@ -4,8 +4,9 @@ internal import Dataflow
 internal import Log
 internal import Reading
 
-/// Gives the rows of a table without a key the key `_row`: a hash of their values, and their number among equal rows. A
-/// deletion takes the highest number. This is a stored format.
+/// Gives a synthetic key, `_row`, to the rows of a captured database table that has no key, so that updates and
+/// deletions can be applied. The key is a hash of the row's values plus the row's number among equal rows. A deletion
+/// takes the highest number. This is a stored format.
 final class RowNumbers {
     /// What the log keeps of the last copy.
     struct Start: Sendable, Equatable, Codable {
@@ -20,7 +21,7 @@ final class RowNumbers {
     private var counts: [UInt128: Int32] = [:]
     /// While a new copy is numbered: the counts of the rows that the log has already, and that are not appended again.
     private var former: [UInt128: Int32] = [:]
-    /// Whether a row was deleted that it does not have.
+    /// Whether the database has deleted a row that was never counted, so that the counts are wrong.
     private(set) var isAstray: Bool = false
 
     private static let head: [UInt8] = Array("{\"\(TableSchema.numberColumn)\":\"".utf8)
@@ -60,7 +61,8 @@ final class RowNumbers {
         fields.map { "\($0.own.name) \($0.own.typeName)" }
     }
 
-    /// Counts the rows in the log. nil if that lacks records, or if a new copy is quicker.
+    /// Rebuilds the counts from the records in the log. Returns nil if the log lacks records, or if a new copy is
+    /// quicker.
     static func read(_ table: FedTable, from start: Start, _ task: SourceTask) async throws(ConnectorError)
         -> RowNumbers?
     {

@@ -43,11 +43,10 @@ final class RowValidator {
         }
     }
 
-    /// Judges all records that wait, in their order.
+    /// Judges all waiting records, in their order.
     ///
-    /// - Parameters:
-    ///   - records: they include all that wait. Their offsets are their numbers in the encoder.
-    ///   - includesAccepted: whether the accepted records get verdicts too.
+    /// - Parameter records: records that include all waiting ones. Their offsets are their indexes in the encoder.
+    /// - Parameter includesAccepted: whether the accepted records get verdicts too.
     func validate(_ records: RawRecords, includesAccepted: Bool) -> [Verdict] {
         defer {
             waiting.removeAll(keepingCapacity: true)

@@ -1,11 +1,14 @@
 internal import Dataflow
 internal import Reading
 
+// Writes Dataprism's values as SQL literals for PostgreSQL and MySQL. Database sinks and comparisons build their
+// statements from these texts.
+
 /// The SQL dialect in which values are written into the statements for a database.
 enum SQLSpelling {
     case postgres, mySQL
 
-    /// Sessions are set up so that a backslash means nothing.
+    /// Quotes a text, and doubles the quotes within it. Sessions are set up so that a backslash has no special meaning.
     static func quoted(_ text: String, by quote: Unicode.Scalar) -> String {
         let mark: UInt8 = UInt8(ascii: quote)
         return String(decoding: [mark] + text.utf8.flatMap { $0 == mark ? [$0, $0] : [$0] } + [mark], as: UTF8.self)
@@ -27,7 +30,7 @@ struct SQLRowFormat: RecordFormat {
         var isVector: Bool = false
     }
 
-    /// A key's condition begins with this if it has a NULL, which no unique index finds again.
+    /// A key's condition begins with this byte if the key has a NULL, because a unique index cannot match such a key.
     static let nullMark: UInt8 = UInt8(ascii: " ")
 
     var description: FormatDescription { FormatDescription(name: "sql", help: "Rows in statements.") }
@@ -92,7 +95,7 @@ struct SQLRowFormat: RecordFormat {
                 case .bytea:
                     text.removeFirst(2)
                     bytes.append(UInt8(ascii: "x"))
-                // In quotes, it would be compared as a floating-point number.
+                // In quotes, MySQL would compare the value as a floating-point number.
                 case _ where column.type.isNumeric && (text.last ?? 0) &- 0x30 <= 9: return bytes += text
                 default: break
                 }

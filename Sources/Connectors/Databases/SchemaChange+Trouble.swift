@@ -1,9 +1,11 @@
 internal import Dataflow
 
+// Words the status message of a database source whose table was altered in a way that the user has yet to accept.
+
 extension [SchemaChange] {
-    /// For a source's status: which of them keep rows or values as they are. nil if none does.
+    /// Describes the changes that stop the table or freeze a column, or returns nil if there is none.
     ///
-    /// - Parameter frozen: the names of the columns that wait while the others go on.
+    /// - Parameter frozen: the names of the columns that keep their old values while the others go on.
     func trouble(of table: String, frozen: [String]? = nil) -> String? {
         let stops: Bool = contains(where: \.stopsTable)
         let texts: [String] = filter { stops ? $0.stopsTable : frozen?.contains($0.column.name) == true }.map(\.text)

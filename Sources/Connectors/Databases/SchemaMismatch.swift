@@ -9,14 +9,15 @@ internal import Reading
 struct SchemaMismatch: Sendable, Equatable, Codable {
     /// The message of the row's dead letter.
     let message: String
-    /// Our columns at that time. Other ones may take the row.
+    /// The signature of the source's columns at that time. Once the columns differ, the row may fit.
     let columns: [String]
 
     static func signature(of schema: TableSchema) -> [String] {
         schema.columns.map { "\($0.name) \($0.typeName) \($0.isNullable)" }
     }
 
-    /// Rows that are too large do not count, because no type would take them.
+    /// Finds the first row that the table refuses. Rows that are too large do not count, because no type would take
+    /// them.
     static func first(in rows: RowEncoder, for schema: TableSchema) -> SchemaMismatch? {
         first(among: rows.records(from: (0, 0)), hasKey: rows.hasKey, for: schema)
     }

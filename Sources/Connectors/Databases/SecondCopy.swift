@@ -3,11 +3,12 @@ internal import Dataflow
 internal import Log
 internal import Synchronization
 
-/// A new copy of a table that is in use. Its rows, and the changes that come meanwhile, wait in a temporary file.
+/// A repeated copy of a database table whose first copy already serves queries, as is needed after changes were missed.
+/// The new rows, and the changes that come meanwhile, wait in a temporary file.
 ///
-/// When the last chunk is there, another thread compares them with the table's records. The rows that differ then go into the
-/// log in one append, so readers get either all former rows or all new ones. A task that starts anew also starts the copy
-/// anew. See docs/decisions/0133-second-copies.md.
+/// When the last chunk is there, another thread compares them with the table's records. The rows that differ then go
+/// into the log in one append, so readers get either all former rows or all new rows. A task that starts anew also
+/// starts the copy anew. See docs/decisions/0133-second-copies.md.
 final class SecondCopy {
     /// The literals of the last key that was read. nil before the first chunk.
     var lastKey: [String]?
@@ -57,14 +58,15 @@ final class SecondCopy {
         comparison = (running, outcome)
     }
 
-    /// What the log needs, for a source that gets no changes meanwhile. It compares on the caller's thread.
+    /// Computes the records to append on the caller's thread, for a source that gets no changes meanwhile.
     func difference(from table: FedTable, removes: Bool, _ task: SourceTask) async throws(ConnectorError)
         -> CopyDifference
     {
         try await CopyDifference(of: try takeChunks(), from: table, removes: removes, task)
     }
 
-    /// What the log needs, with the changes that have come during the comparison. nil until the comparison has ended.
+    /// Returns the records to append, including the changes that came during the comparison, or nil while that still
+    /// runs.
     func takeDifference() throws(ConnectorError) -> CopyDifference? {
         guard var difference: CopyDifference = try comparison?.outcome.result.withLock({ $0 })?.get() else {
             return nil

@@ -2,6 +2,9 @@ internal import Actors
 internal import Dataflow
 internal import Reading
 
+// Keeps a database sink's target table in step with the sink's columns. When the sink's input gains or widens a column,
+// this code alters the table, or reports the `ALTER TABLE` that the user must run.
+
 extension ConnectorOption {
     /// The option `follow_columns`, for the connections of sinks that write tables.
     static let followColumns: ConnectorOption = ConnectorOption(
@@ -10,8 +13,8 @@ extension ConnectorOption {
 }
 
 extension SinkTable {
-    /// A row among the marks has the columns that the sink last had. Only what has changed since then is passed on, so
-    /// the table's owner may choose narrower types.
+    /// The key of the row in the table of markers that has the sink's last columns. Only changes since then are passed
+    /// on, so the table's owner may choose narrower types.
     private var columnsMark: String { "columns \(Origin(name: "\(sink.id) \(sink.name) \(table.name)").id)" }
 
     /// Adds and widens the table's columns as the sink's have changed. Returns whether it has altered the table.
@@ -32,7 +35,7 @@ extension SinkTable {
         }
         guard !changes.isEmpty else { return false }
         let statement: String = "ALTER TABLE \(session.name(of: table)) \(changes.joined(separator: ", "))"
-        // While it waits for the table's lock, all readers wait behind it.
+        // While the statement waits for the table's lock, all readers wait behind it. So the wait is limited.
         let (setting, time): (String, String) = session.isMySQL ? ("lock_wait_timeout", "2") : ("lock_timeout", "'2s'")
         do throws(ConnectorError) {
             for text in ["SET \(setting) = \(time)", statement, "SET \(setting) = DEFAULT"] { try session.query(text) }
@@ -43,9 +46,9 @@ extension SinkTable {
         return true
     }
 
-    /// Why the sink would stop at this table, each with what mends it.
+    /// Lists the mismatches that would stop the sink at this table, each with its remedy.
     ///
-    /// - Parameter follows: whether ``followColumns(_:)`` comes first.
+    /// - Parameter follows: whether ``followColumns(_:)`` runs first.
     func schemaMismatches(_ session: any DatabaseSession, follows: Bool) throws(ConnectorError) -> [String] {
         guard exists else { return [] }
         let former: [ColumnSchema]? = isComplete ? try formerColumns(session) : nil
@@ -118,13 +121,13 @@ extension SinkTable {
         ).compactMap { $0[0] }
     }
 
-    /// Call it when the table fits the sink.
+    /// Stores the sink's present columns in the table of markers. Call it when the table fits the sink.
     func noteColumns(_ session: any DatabaseSession) throws(ConnectorError) {
         let columns: [ColumnSchema] = sink.columns.map {
             ColumnSchema(name: $0.name, type: $0.type, modifier: $0.modifier)
         }
         let text: String = String(decoding: try StoredJSON.bytes(columns), as: UTF8.self)
-        // MySQL's text holds no more.
+        // A `text` value of MySQL holds less than 64 KiB.
         guard try formerColumns(session) != columns, !session.isMySQL || text.utf8.count < 1 << 16 else { return }
         try session.query(
             "INSERT INTO \(session.name(of: marks)) VALUES ('\(columnsMark)', \(SQLSpelling.quoted(text, by: "'")), 0, 0)"
@@ -139,12 +142,13 @@ extension SinkTable {
 }
 
 extension ColumnSchema {
-    /// Whether it has values that it had not, while the target is no wider than it was.
+    /// Whether this column has values that `was` could not hold, while `target` is no wider than `was`.
     fileprivate func outgrows(_ target: ColumnSchema, after was: ColumnSchema) -> Bool {
         !was.holdsValues(of: self) && was.holdsValues(of: target)
     }
 
-    /// No value of one sort is a value of another. nil for texts and the other types.
+    /// The family of the type, such as all numbers. No value belongs to two families. It is nil for texts and other
+    /// types.
     fileprivate var sort: DataType? {
         if type.isNumeric { return .numeric }
         if [.date, .timestamp, .timestamptz].contains(type) { return .timestamp }

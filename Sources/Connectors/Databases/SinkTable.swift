@@ -7,7 +7,7 @@ struct SinkTable: Sendable {
     let sink: SinkDefinition
     let table: RemoteTable
     let exists: Bool
-    /// Where the sinks of its schema note how far they have come.
+    /// The table of markers, in which the sinks of this database schema record their last batches.
     let marks: RemoteTable
     private let hasMarks: Bool
     let traits: TargetTraits

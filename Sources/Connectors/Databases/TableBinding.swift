@@ -15,14 +15,14 @@ struct TableBinding: Sendable, Equatable, Codable {
     /// The database's name for each of our columns at the stream's position, if the database does not number its
     /// columns. Its catalogue may be several statements ahead of that position.
     private var names: [String: String]?
-    /// Whether the database has ever kept our key unique. If not, the user vouches for it.
+    /// Whether the database has ever kept our key unique. If not, the user vouches that the key is unique.
     var wasUnique: Bool?
     /// Our columns whose names have gone to other columns, and those whose columns have got other types.
     private var replaced: Set<String>?
     private var retyped: Set<String>?
     /// Our columns that were dropped on both sides, and are kept for a rollback. Each takes the next column of its name.
     private var abandoned: Set<String>?
-    /// How often changes were accepted. So no token comes twice.
+    /// How often changes were accepted. The count is part of each change's token, so that no token comes twice.
     private var acceptances: Int?
     /// Whether a column that was widened has had a value that ours refuses.
     var overflows: Bool?
@@ -65,7 +65,8 @@ struct TableBinding: Sendable, Equatable, Codable {
         /// Whether a zero date of MySQL becomes NULL. Otherwise its row is refused, unless our column is of type text.
         var nullsZeroDates: Bool = true
 
-        /// Such a column cannot be widened, because its records would then belong to other partitions.
+        /// Whether our key column rounds the database's values. Such a column cannot be widened, because its records
+        /// would then belong to other partitions.
         var roundsKey: Bool { isKey && KeyLimit(own) == nil && remote.schema(readInto: own).isWider(than: own) }
     }
 
@@ -167,7 +168,7 @@ struct TableBinding: Sendable, Equatable, Codable {
             }
             guard let was else {
                 if before[key] == nil { found.fed.insert(own.name) } else { found.altered.insert(own.name) }
-                // Its column had gone, so nothing says that this one has the same type.
+                // The former database column had gone, so nothing says that the new column has the same type.
                 if before[key] != nil, !isAbandoned { retyped = (retyped ?? []).union([own.name]) }
                 continue
             }
@@ -191,7 +192,7 @@ struct TableBinding: Sendable, Equatable, Codable {
             var column: ColumnSchema = remote?.schema(isKey: schema.primaryKey.contains(place), readInto: own) ?? own
             column.name = own.name
             func add(_ kind: SchemaChange.Kind) {
-                // It stays the same if a release gives our column another type.
+                // The token stays the same if a release gives our column another type.
                 let word: SchemaChange.Kind = kind == .widened ? .retyped : kind
                 let token: String = "\(acceptances ?? 0) \(word) \(own.name) \(remote?.id ?? 0) \(column.typeName)"
                 found.append(SchemaChange(kind, column, token: token))
@@ -211,8 +212,8 @@ struct TableBinding: Sendable, Equatable, Codable {
         return withOwnTypes(found, of: schema)
     }
 
-    /// Goes on as the source is defined, where a release has said so. A table without a key cannot wait, because it cannot be
-    /// copied again. Returns the columns that now read other ones.
+    /// Applies the changes that a release has accepted. A table without a key accepts a replaced column at once,
+    /// because it cannot be copied again. Returns our columns that now read other database columns.
     private mutating func accept(_ schema: TableSchema) -> Set<String> {
         let all: [SchemaChange] = changes(of: schema)
         let accepted: [SchemaChange] = all.filter {
@@ -236,8 +237,8 @@ struct TableBinding: Sendable, Equatable, Codable {
         return rebound
     }
 
-    /// Decides which columns keep their values until their changes are accepted. If a view or a sink needs one of them, the
-    /// whole table must.
+    /// Decides which columns keep their values until their changes are accepted. If a view or a sink needs such a
+    /// column, the whole table stops.
     mutating func judgeChanges(of schema: TableSchema) -> [SchemaChange] {
         var all: [SchemaChange] = changes(of: schema)
         if !all.contains(where: { $0.kind == .widened }) { overflows = nil }
@@ -287,7 +288,7 @@ struct TableBinding: Sendable, Equatable, Codable {
         }
     }
 
-    /// How our table may come to differ from this one, and what to do.
+    /// Lists the ways in which our table may come to differ from the database's table, each with its remedy.
     func warnings(for schema: TableSchema) -> [String] {
         let told: [String] = changes(of: schema).map(\.column.name)
         var narrow: [String] = widened(of: schema).filter { !told.contains($0.name) }.map {
@@ -317,7 +318,7 @@ struct TableBinding: Sendable, Equatable, Codable {
         return narrow + ["no index of \(table.fullName) keeps the source's key unique: rows that share one are merged"]
     }
 
-    /// Why our table cannot be read from this one. nil if it can.
+    /// Returns why our table cannot be fed from the database's table, or nil if it can.
     func obstacle(for schema: TableSchema, captures: Bool) -> String? {
         let fields: [Field] = fields(of: schema)
         let isNumbered: Bool = captures && isNumbered(schema)
@@ -354,7 +355,8 @@ struct TableBinding: Sendable, Equatable, Codable {
     /// The database's columns that could feed one of ours, and do not.
     var unread: [RemoteColumn] { table.columns.filter { $0.isLogged && !ids.values.contains($0.id) } }
 
-    /// The same, without those that only the other version of a release reads, or that have one of our names.
+    /// Returns the database's columns that no serving column reads or is named after. Unlike ``unread``, it includes
+    /// those that only the other version of a release reads.
     func unserved(_ schema: TableSchema) -> [RemoteColumn] {
         let serving: [String] = schema.columns.prefix(schema.use?.servingCount ?? .max).map(\.name)
         let taken: [Int?] = serving.flatMap { [ids[$0], table[$0]?.id] }
@@ -370,7 +372,7 @@ struct TableBinding: Sendable, Equatable, Codable {
 }
 
 extension RemoteColumn {
-    /// Whether its values may be other ones than those in the database's log.
+    /// Whether the column's values may have changed since `was` without a trace in the database's log.
     func isAltered(since was: RemoteColumn, _ difference: TableBinding.Difference) -> Bool {
         // Without stamps, nobody knows whether a new type has changed values.
         was.stamp == nil

@@ -3,11 +3,11 @@ internal import Dataflow
 internal import Log
 internal import Synchronization
 
-/// Copies the existing rows of one table in chunks, while the change stream goes on.
+/// Copies the existing rows of one database table in chunks (ranges of keys), while the change stream goes on.
 ///
-/// A chunk is appended once the stream has passed its snapshot, together with the changes that the snapshot has not
-/// seen. So each row that is appended is the database's row at the stream's position. Snapshots are taken in the order
-/// of the chunks, so each sees all that the one before has seen.
+/// A chunk is appended once the stream has passed the chunk's snapshot, together with the changes that the snapshot has
+/// not seen. So each appended row is the database's row at the stream's position. Snapshots are taken in the order of
+/// the chunks, so each snapshot sees all that the previous snapshot has seen.
 final class TableCopy {
     private let fed: FedTable
     private let binding: TableBinding
@@ -21,7 +21,7 @@ final class TableCopy {
     /// The transactions that a chunk may not have seen.
     private var recent: [(id: UInt32, end: UInt64, records: RecordSet)] = []
     private var recentBytes: Int = 0
-    /// Whether ``recent`` has deletions, and whether it had when chunks of other nodes were given up.
+    /// Whether ``recent`` has deletions, and whether it had deletions when chunks of other nodes were given up.
     private var (hasDeletions, hasLeftDeletions): (Bool, Bool) = (false, false)
     /// Whether ``recent`` lacks transactions, so that the next chunk must wait for them.
     private var hasForgotten: Bool = true
@@ -36,7 +36,7 @@ final class TableCopy {
     /// A chunk that turns out larger is read again with fewer rows.
     static let chunkBytesMax: Int = 64 << 20
 
-    /// - Parameter bytesMax: of the transactions that are remembered.
+    /// - Parameter bytesMax: the memory limit for the transactions that are remembered.
     init(_ binding: TableBinding, for fed: FedTable, rows: Int, bytesMax: Int, isMySQL: Bool, isSecond: Bool) {
         let schema: TableSchema = fed.schema
         second = isSecond ? SecondCopy() : nil
@@ -267,7 +267,7 @@ final class TableCopy {
                 }
                 conditions.append("(\((tests + ["false"]).joined(separator: " OR ")))")
             }
-            // The last chunk stays here, so a table has all its rows only when they are right.
+            // The last chunk is never lent, so the table has all its rows only when they are all correct.
             if let lease, end != nil {
                 try session.query("COMMIT")
                 lease.advance(

@@ -2,8 +2,9 @@ internal import Actors
 internal import Dataflow
 internal import Reading
 
-/// Reports to the driver, through positions in the log, when the list of a database's tables changes, and which of the
-/// tables have had a source. See ``TableFamily``.
+/// Watches the list of a database's tables, so that new tables can get sources automatically (see ``TableFamily``). It
+/// stores a digest of the list, and the tables that have had a source, as positions in the log, where the driver reads
+/// them.
 struct TableList {
     private var stored: [String: [UInt8]]
     private var last: [UInt8]?
@@ -28,7 +29,8 @@ struct TableList {
         let present: Set<String> = Set(names)
         var wanted: [String: [UInt8]] = stored.filter { $0.key == TableFamily.listPosition || present.contains($0.key) }
         for member in members { wanted[TableFamily.takenPrefix + member.schema.remoteName] = [] }
-        // A new table may get its key with the next statement.
+        // A new list is reported only when it was seen twice, because a new table may get its key with the next
+        // statement.
         let digest: [UInt8] = Array("\(Origin(name: names.joined(separator: "\n")).id)".utf8)
         isInDoubt = exchange(&last, with: digest) != digest
         if !isInDoubt { wanted[TableFamily.listPosition] = digest }

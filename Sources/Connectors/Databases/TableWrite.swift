@@ -54,7 +54,7 @@ struct TableWrite {
             try insert(added)
             return nil
         }
-        // But the children in a tree must leave their parent before it goes.
+        // In a table that refers to itself, the children must leave their parent before the parent is deleted.
         let isWritten: Bool = !target.links.isEmpty && !removed.isEmpty ? try writeUnlessDuplicate() : false
         // MySQL checks foreign keys row by row, in an order of its own.
         for group in session.isMySQL && !target.links.isEmpty ? removed.map({ [$0] }) : [removed] { try delete(group) }
@@ -106,7 +106,7 @@ struct TableWrite {
     /// - Parameter clause: of the upsert that has failed. If rows cannot be replaced, it lets the server refuse them.
     private func replace(_ rows: [Row], orElse clause: String? = nil) throws(ConnectorError) {
         guard !rows.isEmpty else { return }
-        // Its owner may have added columns or foreign keys since the sink was opened.
+        // The table's owner may have added columns or foreign keys since the sink was opened.
         let target: SinkTable = try SinkTable(self.target.sink, named: name, session)
         if let referrer: String = target.traits.referrer {
             guard let clause, session.isMySQL else { return try update(rows, referredToBy: referrer) }

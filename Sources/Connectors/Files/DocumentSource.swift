@@ -3,8 +3,9 @@ internal import Dataflow
 internal import Log
 internal import Reading
 
-/// Keeps a table with a key equal to files that are replaced as a whole. After a change it reads them again, and then
-/// removes the rows that did not come again.
+/// The file source for `mode = 'document'`. It keeps a table with a key equal to files that are replaced as a whole,
+/// such as a nightly export. After a change it reads the files again, and then removes the rows that did not come
+/// again.
 ///
 /// Its position is the number of files, and a hash of their listing and of how the table reads them.
 struct DocumentSource: SplitSource {
@@ -90,7 +91,7 @@ struct DocumentSource: SplitSource {
         }
         let stored: [UInt8] = try await task.positions()[Self.split] ?? []
         let count: Int = Int(String(decoding: stored.prefix { $0 != 0x20 }, as: UTF8.self)) ?? 0
-        // Files behind the known ones take nothing back.
+        // If files were only added after the known files, just the new files are read, and no rows are removed.
         let kept: Int = position(found.prefix(count)) == stored ? count : 0
         guard kept < found.count else { return true }
         let ends: [Int64] = try await task.ends(of: table)
@@ -111,7 +112,7 @@ struct DocumentSource: SplitSource {
                     batch.add(records, to: table)
                 } catch {
                     guard try list() == found else { return false }
-                    // Its next text may be better.
+                    // The error is not final, because the file's next version may be readable.
                     throw options.isFollowed ? ConnectorError(error.message, isMissing: true) : error
                 }
                 guard batch.bytes >= Self.appendBytes else { continue }

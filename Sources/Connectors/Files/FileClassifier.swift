@@ -1,9 +1,10 @@
 import Glibc
 
-/// Decides where a file lies: in a folder that statements may use, among a node's own files, or elsewhere.
+/// Decides where a file lies: in a folder that statements may use, among a node's own files, or elsewhere. This keeps
+/// SQL statements from reading the node's keys, secrets and data through a file source.
 ///
-/// It compares files by their device and number, so links and other mounts change nothing. It remembers what it has seen,
-/// so make a new one for each task.
+/// It compares files by their device and inode, so links and other mounts change nothing. It caches its verdicts on
+/// folders, so make a new classifier for each task.
 struct FileClassifier {
     enum Verdict {
         case allowed, outside
@@ -61,7 +62,7 @@ struct FileClassifier {
         } else {
             found = verdict(on: parent, isFolder: true)
         }
-        // Outside of the allowed folders, not even that may show.
+        // Outside of the allowed folders, the verdict must not even reveal that a file is a secret or the node's own.
         if found == .allowed, let identity {
             if secrets.contains(identity) { found = .secret }
             let looksOwn: Bool = isFolder ? Self.signs.contains { Self.exists(path, $0) } : Self.isKey(path, in: parent)
