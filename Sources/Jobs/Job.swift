@@ -33,7 +33,7 @@ package struct Wake: Hashable, Sendable {
     }
 }
 
-/// Whoever waits for any of these is also woken by the first.
+/// The events that a job can wait for. The event `catalog` also wakes the jobs that wait for any of the others.
 package enum NodeEvent: Sendable, CaseIterable {
     /// A record of the control log was accepted, a change has taken effect, or a generation has begun or ended.
     case catalog
@@ -104,7 +104,7 @@ package struct StatefulJob<State: Sendable>: Job {
     package mutating func step() async throws -> Wake { try await body(&state) }
 }
 
-/// A job as operators see it.
+/// The status of a job, as it is shown to the people who operate the cluster.
 package struct JobLine: Hashable, Sendable, Codable {
     package let kind: String
     package var subject: String?

@@ -97,7 +97,7 @@ package struct JobSchedule: Sendable {
     /// Returns the job if it is held up for a new reason.
     package mutating func end(_ step: Step, now: Duration) -> JobLine? {
         running.remove(step.id)
-        // It was cancelled, and may have been ordered anew.
+        // If the guard fails, the job was cancelled during its step, and may have been ordered anew.
         guard var entry: Entry = entries[step.id], entry.job == nil else { return nil }
         defer { entries[step.id] = entry }
         entry.job = step.job
@@ -122,7 +122,7 @@ package struct JobSchedule: Sendable {
         trouble.count += 1
         trouble.message = (error as? any JobError)?.message ?? "\(error)"
         let pause: Duration = min(max((now - trouble.since) / 8, .seconds(1)), entry.order.job.pauseMax)
-        // Mostly, another change has come first.
+        // The usual cause is that another change of the catalog came first, so the first retries wait for that event.
         entry.wake = !isFinal && trouble.count <= 3 ? .on(.catalog, within: pause) : .after(pause)
         guard isFinal || now - trouble.since >= timeout else { return false }
         return exchange(&trouble.told, with: trouble.message) != trouble.message

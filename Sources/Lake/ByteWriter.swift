@@ -1,6 +1,7 @@
 internal import Dataflow
 
-/// Appends to memory whose size is known before. That is much cheaper than appending to an array.
+/// Appends bytes to a buffer whose size is known in advance. The code that writes and reads the archive uses it,
+/// because it is much cheaper than appending to an array.
 struct ByteWriter {
     let buffer: ColumnBuffer
     var count: Int = 0

@@ -1,8 +1,9 @@
 internal import Dataflow
 
-/// The values that Iceberg's equality delete files have for some columns. Each deletes the rows of older data files.
+/// Applies Iceberg's equality delete files. Such a file lists values of some columns, and deletes the rows of older
+/// data files that have these values. This type collects the values as hashes, and finds the deleted rows.
 package struct EqualityDeletes {
-    /// The highest sequence number of a file that has them.
+    /// For each hash of values, the highest sequence number of a delete file that has these values.
     private var sequences: [RowHash: Int] = [:]
 
     package init() {}

@@ -1,7 +1,10 @@
 internal import CXXHash
 package import Dataflow
 
-/// Stands for some values of a row. With 128 bits, no two rows have the same one by chance.
+// Finds rows in a data file of an Iceberg table by hashes of their values. Iceberg's position deletes name a row by its
+// file and position, so a writer that removes a row must first find out where the row is.
+
+/// A hash of some values of a row. With 128 bits, no two rows have the same hash by chance.
 package struct RowHash: Hashable, Sendable {
     fileprivate var (low, high): (UInt64, UInt64) = (1, 2)
 
@@ -41,7 +44,8 @@ package final class FileRows {
 
     private func slot(of hash: RowHash) -> Int { Int(truncatingIfNeeded: hash.low) & (heads.count - 1) }
 
-    /// Takes one row for each of the hashes that it has, and leaves the others in `wanted`. Returns the positions, sorted.
+    /// Takes one row out of the index for each hash in `wanted` that the file has, and leaves the other hashes in
+    /// `wanted`. Returns the positions of the taken rows, sorted.
     package func take(_ wanted: inout [RowHash]) -> [Int64] {
         var found: [Int64] = []
         wanted = wanted.filter { hash in

@@ -1,9 +1,10 @@
-/// A store for immutable files, in a folder or a bucket. Names may have slashes. Calls throw ``LakeError``.
+/// A store for immutable files, in a folder or a bucket. The archive and Iceberg tables are read and written through
+/// it, so their code works with both. Names may have slashes. Calls throw ``LakeError``.
 package protocol FileStore: Sendable {
     /// What stands before each name for other programs. It ends with a slash.
     var address: String { get }
 
-    /// Exactly these bytes, or with nil all.
+    /// Returns exactly the bytes of `range`, or the whole file if `range` is nil.
     func read(_ name: String, _ range: Range<Int>?) async throws -> [UInt8]
 
     /// The file is durable when this returns, and nobody sees a part of it.
@@ -25,7 +26,7 @@ package struct FileChunk: Sendable {
 
     package init(offset: Int, bytes: [UInt8]) { (self.offset, self.bytes) = (offset, bytes) }
 
-    /// A request to a bucket costs more than so many bytes.
+    /// Ranges with a gap of up to this many bytes are joined, because another request to a bucket would cost more.
     private static let gapMax: Int = 32 << 10
 
     /// Few ranges that cover all of these.

@@ -1,6 +1,7 @@
 package import Dataflow
 
-/// One of Iceberg's transforms, for a column of one type.
+/// Computes the partition of an Iceberg table that a value belongs to. It implements one of Iceberg's partition
+/// transforms, such as `day` or `bucket[16]`, for a column of one type.
 package struct PartitionTransform: Sendable {
     private enum Kind: String { case identity, void, year, month, day, hour, bucket, truncate }
 

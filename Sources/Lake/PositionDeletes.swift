@@ -1,6 +1,7 @@
 package import Dataflow
 
-/// The rows that are deleted from Iceberg's data files.
+/// The contents of Iceberg's position delete files, which delete rows from immutable data files by naming each row's
+/// file and position. This type collects the positions from such files, and writes new ones.
 package struct PositionDeletes: Sendable {
     /// The sorted positions of the deleted rows, by the address of their data file.
     package var positions: [String: [Int64]] = [:]

@@ -1,5 +1,8 @@
 package import Dataflow
 
+// Converts Dataprism's columns to and from the layouts that Arrow and Parquet use, such as arrays as offsets into one
+// flat column of elements. It also has the small helpers for copying and mapping columns that the module shares.
+
 /// A column of arrays, with all their elements in one column.
 struct Lists {
     /// Where each row's elements begin, and where the last row's end. So there is one more offset than there are rows.

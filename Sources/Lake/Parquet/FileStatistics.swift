@@ -1,6 +1,7 @@
 internal import Dataflow
 
-/// What an Iceberg manifest says of a Parquet file. Its keys are the ids of fields. This is a stored format.
+/// The statistics that an Iceberg manifest keeps for a Parquet file: sizes, counts and bounds of its columns, by which
+/// query engines skip files. The keys of the dictionaries are the ids of fields. This is a stored format.
 package struct FileStatistics: Sendable, Codable {
     package var sizes: [Int: Int] = [:]
     /// How many values there are, and how many of them are NULL and NaN.

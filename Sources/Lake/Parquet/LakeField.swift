@@ -1,7 +1,8 @@
 internal import CParquet
 package import Dataflow
 
-/// A column as Iceberg and Parquet have it. A type that they lack is stored as its text.
+/// Describes how a SQL column is stored in Parquet files and Iceberg tables, and converts its values in both
+/// directions. A type that these formats lack is stored as its text.
 package struct LakeField: Sendable, Hashable, Codable {
     package var name: String
     /// The type of the values as they are stored.

@@ -1,7 +1,8 @@
 internal import CParquet
 package import Dataflow
 
-/// The end of a Parquet file. It says where the columns are, and decodes those that were fetched.
+/// The parsed footer of a Parquet file. It says where each column's bytes are, so that a reader can fetch only the
+/// columns that it needs, and it decodes the fetched bytes.
 // SAFETY: the library never changes a footer.
 package final class ParquetFooter: @unchecked Sendable {
     package struct Outline: Decodable, Sendable {

@@ -2,6 +2,9 @@ internal import CParquet
 internal import CXXHash
 package import Dataflow
 
+// Writes Parquet files for the archive and for Iceberg tables, through the Arrow library. The writer also collects the
+// file's statistics, and returns the range and the hash of each chunk, so that a reader can detect damage.
+
 /// Some bytes of a file, and their hash.
 package struct Chunk: Sendable, Codable {
     let range: Range<Int>
@@ -128,7 +131,7 @@ extension Column {
         return mantissas.buffer
     }
 
-    /// Between our two words and Parquet's 16 bytes, in either direction.
+    /// Converts UUIDs between Dataprism's two words and Parquet's 16 bytes, in either direction.
     var swappedUUIDs: Column {
         mapped(to: .uuid) { (own: UUIDValue) in UUIDValue(high: own.high.byteSwapped, low: own.low.byteSwapped) }
     }

@@ -1,6 +1,7 @@
 package import Dataflow
 
-/// A file of the archive: consecutive records of one partition. This is a stored format.
+/// Describes a *segment*: one Parquet file of the archive, with consecutive records of one partition. The archive keeps
+/// a table's records after the log has deleted them. This is a stored format.
 package struct ArchiveSegment: Sendable, Hashable, Codable {
     package let partition: Int
     /// The offsets that the segment covers. Some of them may have no record.
@@ -47,7 +48,8 @@ extension ArchiveSegment {
 }
 
 extension TableSchema {
-    /// Tables with the same form make the same values of each record.
+    /// A hash of the parts of the definition that decide how records are parsed. Tables with the same form make the
+    /// same values of each record.
     package var form: UInt64 {
         StableJSON.hash(
             columns, primaryKey, hasNullKeys == true, format, formatName, connector, rules, ReadingOptions(options),

@@ -1,9 +1,12 @@
 internal import Dataflow
 
-/// The values at one path of a group's documents, and at the common paths below it. This is a stored format.
+/// Stores the JSON documents of an archived column a second time, split by their common paths. A reader that needs only
+/// a few members can then fetch those, without parsing whole documents. Each value of this type describes one path, and
+/// has the paths below it as children. This is a stored format.
 ///
-/// Its chunk has an entry for each row, for each object at the path above, or for each element of the arrays there. An entry is a
-/// byte with a length, and so many bytes: none if it is missing, a scalar as ``JSONB`` has it, an object's tag, or an array's tag and count.
+/// A path's chunk has an entry for each row, for each object at the path above, or for each element of the arrays
+/// there. An entry is a length byte and that many bytes: none for a missing value, a scalar as ``JSONB`` has it, an
+/// object's tag, or an array's tag and count.
 struct DocumentParts: Sendable, Codable {
     /// nil for the whole document, and for the elements of arrays.
     private let name: [UInt8]?

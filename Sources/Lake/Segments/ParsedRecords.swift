@@ -16,7 +16,8 @@ package struct ParsedRecords: Sendable {
     package struct Decoded {
         /// In order. Their rows may lack what the decoder does not need.
         package var batches: [SourceBatch] = []
-        /// How far it has come. If that is short, it needs the next records as they came.
+        /// The offset up to which records were decoded. If it is before the end of the range, the next records must be
+        /// decoded from their original bytes.
         package var end: Int64
         /// The range of the records' times, as in ``SourceDecoder/times``.
         package var times: (least: Int64, most: Int64) = (.max, .min)

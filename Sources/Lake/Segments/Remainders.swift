@@ -2,11 +2,13 @@ internal import Dataflow
 internal import Glibc
 internal import Log
 
-/// Encodes what is left of records once the texts that their rows already hold are cut out, so that an archive file
-/// stores each text only once. This is a stored format.
+/// Lets the archive rebuild the original bytes of records without storing their texts twice. An archive file keeps both
+/// each raw record and the row that was parsed from it. The record's *remainder* is the record with those texts cut out
+/// that the row's columns already hold. This is a stored format.
 ///
-/// A record is the length of its key (32 bits, −1 for none), the key, and parts. A part is a length (32 bits), so many bytes,
-/// and the number of the text column whose value follows (16 bits). The last part has −1 there.
+/// A remainder is the length of the key (32 bits, −1 for none), the key, and a list of parts. A part is a length (32
+/// bits), that many literal bytes, and the number of the text column (16 bits) whose value was cut out after them. The
+/// last part has −1 as that number.
 struct Remainders {
     private struct Text {
         let offsets: UnsafePointer<UInt32>
@@ -21,10 +23,11 @@ struct Remainders {
     private let texts: [Text]
     private var cuts: [(start: Int, end: Int, text: Int16)] = []
 
-    /// A record grows by no more than this, because a text that is cut out is longer than its part's numbers.
+    /// A remainder is at most this many bytes longer than its record, because each text that is cut out is longer than
+    /// the length and the column number that replace it.
     static let addedBytesMax: Int = 10
     private static let textBytesMin: Int = 8
-    /// A search gives up after so many places that begin like its text.
+    /// The search for a text gives up after this many false matches of the text's first bytes.
     private static let missesMax: Int = 8
 
     /// - Parameter columns: those of type text, in the file's order.
@@ -34,6 +37,7 @@ struct Remainders {
         }
     }
 
+    /// Appends the remainder of a record to `out`. `row` is the number of the row that was parsed from the record.
     mutating func append(_ record: UnsafeRawPointer, _ lengths: RecordSet.Lengths, row: Int, to out: inout ByteWriter) {
         let (value, size): (UnsafeRawPointer, Int) = (record + Int(max(lengths.key, 0)), Int(lengths.value))
         out.append(lengths.key)
@@ -75,7 +79,7 @@ struct Remainders {
         return nil
     }
 
-    /// Appends the record at `next` as it came, and moves on.
+    /// Rebuilds a record's original bytes from the remainder at `next`, appends them to `out`, and advances `next`.
     func restore(_ next: inout UnsafeRawPointer, row: Int, to out: inout ByteWriter) -> RecordSet.Lengths {
         @inline(__always) func copy() -> Int32 {
             let length: Int32 = next.loadUnaligned(as: Int32.self)

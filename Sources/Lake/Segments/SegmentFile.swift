@@ -2,7 +2,10 @@ package import Dataflow
 package import Log
 package import Reading
 
-/// What a reader wants of archived records, if it can do with columns.
+// Reads one Parquet file of the archive, which `SegmentWriter` has written. A reader can get the original records back,
+// or only the parsed columns that it needs, which is faster.
+
+/// The columns, and the parts of them, that a reader needs if it can use parsed columns in place of raw records.
 package struct WantedColumns: Sendable {
     let form: UInt64
     let types: [DataType]
@@ -29,11 +32,11 @@ package struct SegmentFile: Sendable {
     /// The note in the footer. This is a stored format.
     package struct Summary: Sendable, Codable {
         var version: Int = 1
-        /// No two files have the same hash, and so the same name.
+        /// A random number, so that no two files have the same hash, and with it the same name.
         var salt: UInt64 = .random(in: 0 ... .max)
         let form: UInt64
         let fields: [LakeField]
-        /// What came of its records and all before them.
+        /// The state of the partition's watermark after the file's last record.
         package var origins: Origins
         /// Files of earlier releases have only the bounds of whole numbers and times.
         var bounds: [Int: ClosedRange<Int64>] = [:]

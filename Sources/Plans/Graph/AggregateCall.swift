@@ -1,4 +1,6 @@
-/// One aggregate of an ``OperatorKind/Aggregate`` or of a frame of an ``OperatorKind/Over``.
+/// Describes one call of an aggregate function in a plan, such as `sum(price)`: the function, the columns that it
+/// reads, its filter and its order. It belongs to an ``OperatorKind/Aggregate``, or to a window function of an
+/// ``OperatorKind/Over``.
 package struct AggregateCall: Hashable, Sendable, Codable {
     /// The functions have their SQL names.
     package enum Function: String, Hashable, Sendable, Codable, CaseIterable {
@@ -20,7 +22,7 @@ package struct AggregateCall: Hashable, Sendable, Codable {
         case stddevSamp = "stddev_samp"
         case varPop = "var_pop"
         case varSamp = "var_samp"
-        /// Takes (y, x), like all that follow.
+        /// This function and all that follow, up to `regrSYY`, take the arguments (y, x).
         case corr
         case covarPop = "covar_pop"
         case covarSamp = "covar_samp"
@@ -38,7 +40,7 @@ package struct AggregateCall: Hashable, Sendable, Codable {
         case mode
         case firstValue = "first_value"
         case lastValue = "last_value"
-        /// The number of different integers, which are cells of a sketch. It takes no row back.
+        /// Counts the distinct integers, which are the cells of a sketch. It does not support the retraction of rows.
         case sketchCells = "sketch cells"
         /// The aggregates of plug-ins, which ``AggregateCall/key`` names. `plugin` gets all rows of a group, while
         /// `accumulator` keeps a state.

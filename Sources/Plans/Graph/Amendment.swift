@@ -1,12 +1,15 @@
-/// A correction of a table's history. It names offsets, and never the values of a row.
+/// A correction of a table's history, such as a deletion or the retry of refused records. The log is append-only, so
+/// the correction is kept in the table's definition, as the offsets of records that no longer count (*void*) or that
+/// now count (*admitted*). It never holds the values of a row.
 ///
-/// It changes no verdict on any other record: a void record still moves the watermark, and an admitted one never does.
+/// An amendment does not change whether any other record is accepted: a void record still moves the watermark, and an
+/// admitted record never does.
 package struct Amendment: Hashable, Sendable, Codable {
     package enum Kind: String, Hashable, Sendable, Codable {
         case delete, update, truncate, backfill, retry, correct, dismiss, erase
-        /// It names no records, and only keeps the number of one that was undone from being used again.
+        /// Names no records. It only keeps the number of an undone amendment from being used again.
         case undo
-        /// It names no records. The table's first rows were copied from ``Amendment/topic``.
+        /// Names no records. It notes that the table's first rows were copied from ``Amendment/topic``.
         case copy
         /// The table has got another primary key. It begins with copies of the rows that it had, which are admitted. The
         /// records before them are not read, as after a `truncate`.
@@ -28,12 +31,13 @@ package struct Amendment: Hashable, Sendable, Codable {
     package var time: Int64
     package var user: String?
     package var topic: String?
-    /// Holds ``keyChange``, outside of this value.
+    /// Stores ``keyChange`` in an array of one element, which keeps it on the heap.
     var keyChanges: [KeyChange]?
-    /// How many amendments it stands for. nil for one, if the table's old ones were not merged when it was made.
+    /// How many amendments were merged into this one. nil means 1, and that the table's old amendments were not merged
+    /// when this one was made.
     package var count: Int?
 
-    /// All amendments of a table may have so many ranges of offsets. While they cannot be merged, there may be so many.
+    /// The most ranges of offsets in all amendments of a table, and the most amendments while they cannot be merged.
     package static let (rangesMax, countMax): (Int, Int) = (250_000, 1_000)
     /// How many of the newest amendments are never merged, so that they can be undone.
     package static let separateMax: Int = 100
@@ -53,12 +57,13 @@ extension TableSchema {
     /// The records that give no row.
     package var void: OffsetSet { OffsetSet(joining: (amendments ?? []).map(\.void)) }
 
-    /// The same table with one more amendment, which gets the next number. If that has a count, old ones are merged.
+    /// Returns the table with one more amendment, which gets the next number. If the amendment has a
+    /// ``Amendment/count``, old amendments are merged.
     package func amended(by amendment: Amendment) -> TableSchema {
         var (table, new): (TableSchema, Amendment) = (self, amendment)
         new.number = (amendments?.last?.number ?? 0) + 1
         var earlier: [Amendment] = (amendments ?? []).filter { $0.kind != .undo }
-        // None is ever undone. So one stands for all, and their number has no limit.
+        // An erasure is never undone. So one amendment can stand for all erasures, and their number needs no limit.
         if new.kind == .erase {
             new.void = OffsetSet(joining: [new.void] + earlier.filter { $0.kind == .erase }.map(\.void))
             earlier.removeAll {
@@ -81,7 +86,8 @@ extension Amendment {
         ([.truncate], 1), ([.dismiss], 1), ([.delete, .update, .backfill, .retry, .correct], 16),
     ]
 
-    /// A few amendments that give the same rows, in the same order. Neighbours that stand for the fewest are merged first.
+    /// Merges the amendments into a few that give the same rows, in the same order. The neighbours with the lowest
+    /// combined count are merged first.
     fileprivate static func merged(_ amendments: [Amendment]) -> [Amendment] {
         var all: [Amendment] = amendments
         for (kinds, most) in families {

@@ -1,3 +1,7 @@
+// The parameters that a plan stores for four operators: set-returning functions (`Expand`), session windows
+// (`Session`), window functions (`Over`) and filters by the clock (`Temporal`). The SQL compiler fills them in, and the
+// workers build the operators from them.
+
 extension OperatorKind {
     /// Makes rows of each input row with set-returning functions. Linear: weights pass on.
     ///

@@ -1,8 +1,12 @@
+// Compares the types of two columns by the values that they can hold. This tells whether a change of a column's type is
+// a widening, which loses no values.
+
 extension ColumnSchema {
-    /// The modifier that restricts its values. An upstream type accepts every text, so it does not count.
+    /// The modifier that restricts the column's values. An upstream type accepts every text, so it does not count.
     package var valueModifier: TypeModifier? { modifier?.upstreamType == nil ? modifier : nil }
 
-    /// Whether its type is of the other's kind, and has values that the other would round or refuse.
+    /// Whether this column's type is of the same family as `other`'s, and has values that `other` would round or
+    /// refuse.
     package func isWider(than other: ColumnSchema) -> Bool {
         guard type == other.type else {
             let ladders: [[DataType]] = [
@@ -21,7 +25,7 @@ extension ColumnSchema {
         }
     }
 
-    /// Whether its type holds all values of the other's.
+    /// Whether this column's type can hold all values of `other`'s type.
     package func holdsValues(of other: ColumnSchema) -> Bool {
         let isJSON: Bool = [type, other.type].allSatisfy { $0 == .json || $0 == .jsonb }
         let isSmall: Bool = type == .double && [.smallint, .integer].contains(other.type)
@@ -29,7 +33,8 @@ extension ColumnSchema {
             || !other.isWider(than: self) && (type == other.type || isWider(than: other))
     }
 
-    /// The same, but they must also compare alike. Numbers do not as texts.
+    /// Whether this column holds all values of `other`, and also compares them alike. Numbers that are held as texts do
+    /// not compare alike.
     package func standsFor(_ other: ColumnSchema) -> Bool {
         holdsValues(of: other) && (type != .text || other.type == .text || other.type == .character)
     }

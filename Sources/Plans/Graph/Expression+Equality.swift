@@ -1,3 +1,6 @@
+// Exact equality of expressions and of graph nodes. The equality that Swift would synthesize takes some different
+// literals for the same, such as −0 and 0, so the planner could replace a computation by one with another result.
+
 extension Expression {
     /// Whether both are the same computation, so that the planner and the operators may compute one for the other.
     package static func == (first: Expression, second: Expression) -> Bool {

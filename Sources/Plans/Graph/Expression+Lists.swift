@@ -1,4 +1,6 @@
-/// Tests of whether a value, or a row of values, is in a list.
+// Recognizes and rewrites the expressions that test whether a value, or a row of values, is in a list. A long `IN (…)`
+// is bound as one call with constant arrays, and not as many comparisons.
+
 extension Expression {
     /// The key of a call that is not a function: `(a, b) IN (…)` with many constant rows. The first half of its operands
     /// are the fields that are looked up. The second half has, for each field, a constant array with its value in each row.

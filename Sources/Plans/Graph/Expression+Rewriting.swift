@@ -1,3 +1,6 @@
+// Generic ways to rebuild an expression tree, so that code which replaces some parts need not handle every case of
+// `Expression`.
+
 extension Expression {
     /// The same operation with other operands. `children` must have as many as ``children``.
     package func with(children: [Expression]) -> Expression {

@@ -43,8 +43,9 @@ extension Expression {
     /// The key of a call that is not a function. Its value is that of its operand, or NULL if that fails.
     package static let attemptKey = "attempt()"
 
-    /// The key of another one. Its value is that of its last operand, which names the other operands as ``Slot/shared``.
-    /// They are computed once, and their errors count where they are named.
+    /// The key of a call that shares common sub-expressions, and is not a function either. Its value is that of its
+    /// last operand, which refers to the other operands as ``Slot/shared``. These are computed once, and their errors
+    /// count where they are referred to.
     package static let sharingKey: String = "sharing()"
 
     package static func attempt(_ value: Expression) -> Expression { .call(attemptKey, [value], type: value.type) }

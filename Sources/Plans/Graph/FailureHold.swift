@@ -1,6 +1,8 @@
-/// Names the dead letters that hold a whole view or sink, because its plan cannot tell which results they could change.
+/// Says which failed rows (*dead letters*) hold back a whole view or sink. The planner sets it where it cannot tell
+/// which results a failed row could change, so that no result can be trusted.
 ///
-/// They are those of the relation itself, and of the materialized views that it reads. See `docs/decisions/0117-failed-rows.md`.
+/// The dead letters of the relation itself count, and so do those of the materialized views that it reads. See
+/// `docs/decisions/0117-failed-rows.md`.
 package enum FailureHold: String, Hashable, Sendable, Codable {
     /// Only the dead letters of aggregates that overflow, and of window calls, hold the relation.
     case results

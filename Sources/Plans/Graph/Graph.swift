@@ -1,3 +1,6 @@
+// The dataflow graph: the stored plan that the SQL compiler produces and the workers run. A graph is a list of nodes,
+// and `OperatorKind` says what each node does. The parameters of the larger operators are in neighbouring files.
+
 /// The number of an operator in a deployment. It is never reused or changed.
 package struct OperatorID: RawRepresentable, Hashable, Sendable, Codable, Comparable {
     package var rawValue: Int
@@ -112,8 +115,8 @@ package indirect enum OperatorKind: Hashable, Sendable, Codable {
         package var expiry: Expiry?
         /// Refers to the results: its column is the number of a call that gives a timestamp.
         package var resultExpiry: Expiry?
-        /// Each worker groups its own rows, which may be taken back. By the vnode of these columns, which is what they
-        /// lie by, groups are kept apart, so that they can move with their rows. Absent elsewhere.
+        /// Set if each worker groups its own rows, which may be retracted. The rows are distributed by the vnode of
+        /// these columns, and groups of different vnodes are kept apart, so that a group can move with its rows.
         package var apart: [Int]?
 
         package init(
@@ -131,9 +134,9 @@ package indirect enum OperatorKind: Hashable, Sendable, Codable {
 
     /// How an exchange may combine rows, since only certain aggregates read them.
     package struct Combine: Hashable, Sendable, Codable {
-        /// The role of each column, as older nodes go by it. They keep numerics and doubles.
+        /// The role of each column as nodes of older releases read it. Those nodes do not combine numerics and doubles.
         package var roles: [Role]
-        /// nil if that makes no difference.
+        /// The roles with numerics and doubles combined too. nil if they equal `roles`.
         private var withFractions: [Role]?
 
         package enum Role: String, Hashable, Sendable, Codable {
@@ -216,7 +219,7 @@ package indirect enum OperatorKind: Hashable, Sendable, Codable {
         package var options: [String: String]
         /// Set if it takes dead letters instead of the rows of its inputs. Its node has their types.
         package var deadLetters: DeadLetters?
-        /// The columns that it had with former inputs, the oldest first. nil if it has had no others.
+        /// The columns that the sink had with former inputs, the oldest first. nil if its columns have never changed.
         package var shapes: [SinkShape]?
         /// true if its rows end with ``SinkShape/places``, and leave in that order. Otherwise nil.
         package var isOrdered: Bool?
@@ -227,9 +230,10 @@ package indirect enum OperatorKind: Hashable, Sendable, Codable {
         package var hasTasks: Bool { deadLetters == nil && Int(options["tasks"] ?? "") ?? 1 > 1 }
 
         package enum DeadLetters: String, Hashable, Sendable, Codable {
-            /// What its inputs, which are sources, refuse.
+            /// The sink takes the records that its inputs, which are sources, refuse.
             case ofTable
-            /// The row errors of the operators that it needs. These do the same as those of a view.
+            /// The sink takes the row errors of the operators before it, which compute the same as the operators of a
+            /// view.
             case ofView
         }
 
@@ -246,6 +250,7 @@ package indirect enum OperatorKind: Hashable, Sendable, Codable {
     }
 }
 
+/// One column of an order, with its direction and the position of NULLs.
 package struct SortKey: Hashable, Sendable, Codable {
     package var column: Int
     package var descending: Bool

@@ -1,3 +1,6 @@
+// The parameters that a plan stores for a join operator: its kind, its keys, and the planner's findings about which
+// rows the operator need not keep.
+
 extension OperatorKind {
     /// A join on equal keys; without keys every pair of rows matches. If there is a `condition`, it must be true as
     /// well.

@@ -1,4 +1,6 @@
-/// What a table remembers of the time before it got another primary key, and began with copies of its rows.
+/// Records that a table's primary key was changed. After such a change, the table starts again from copies of its rows,
+/// which are appended to its topic. This value keeps the former definition, which can read the older records, and maps
+/// offsets among those records to offsets among the copies.
 package struct KeyChange: Hashable, Sendable, Codable {
     /// A point of the table's topic, and the same point among the copies.
     package struct MovedStart: Hashable, Sendable, Codable {
@@ -16,7 +18,7 @@ package struct KeyChange: Hashable, Sendable, Codable {
     /// The version that has read the earlier records, without its amendments. It can read their keys and the keys of the
     /// copies, whatever becomes of these columns later.
     package var formerTable: TableSchema
-    /// The starts of the views that had changed from now on.
+    /// The mapped start offsets of the views that were changed only from some point on, and not for all history.
     package var movedStarts: [MovedStart] = []
 
     package init(after table: TableSchema) {

@@ -2,7 +2,7 @@
 /// versions: where each column came from, which columns were renamed, converted or dropped, and which schema applied to
 /// which records.
 package struct Lineage: Hashable, Sendable, Codable {
-    /// The version that it follows.
+    /// The previous version of the table.
     package var predecessor: RelationID
     /// For each column, the predecessor's column that it comes from. nil for one that was added.
     package var origins: [Int?] = []
@@ -19,12 +19,12 @@ package struct Lineage: Hashable, Sendable, Codable {
     package var schemaVersions: [SchemaVersion] = []
     /// The types that the key had at first. They still choose a record's partition. nil if they are the same.
     package var keyTypes: [DataType]?
-    /// The name by which marks know the column of the event time. nil if that is its own.
+    /// The name by which the log's markers know the column of the event time. nil if that is the column's present name.
     package var timeName: String?
     /// All versions draw the numbers of serial columns under the id and the names of the first one.
     package var first: RelationID?
     package var firstNames: [String: String]?
-    /// Holds ``succession``, outside of this value.
+    /// Stores ``succession`` in an array of one element, which keeps it on the heap.
     var successions: [Succession]?
 
     private enum CodingKeys: String, CodingKey {
@@ -79,7 +79,7 @@ package struct Inheritance: Hashable, Sendable, Codable {
     package var from: RelationID
     /// The ``Relation/sequence`` of the relation `from`.
     package var sequence: Int64
-    /// For the number of each operator that it needs, the number of the one that did the same.
+    /// For the number of each operator that the new version needs, the number of the former operator that did the same.
     package var operators: [Int: Int] = [:]
     /// For a table with a key. nil if its rows cannot be taken.
     package var rows: Rows?
@@ -97,7 +97,7 @@ package struct Inheritance: Hashable, Sendable, Codable {
     /// that is new or converted. It is only set if both versions accept the same records, with the same key and the same
     /// watermarks, until the new one first serves.
     package var sameColumns: [Int?]?
-    /// Holds ``terms``, outside of this value.
+    /// Stores ``terms`` in an array of one element, which keeps them on the heap.
     var twinTerms: [EquivalenceTerms]?
 
     package struct Rows: Hashable, Sendable, Codable {

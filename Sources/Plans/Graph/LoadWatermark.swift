@@ -1,5 +1,6 @@
-/// The watermarks of a table that has a key and no event time. They say how complete its source has made it.
-/// During the first load, such a table has no watermark. See docs/decisions/0132-phases-of-sources.md.
+/// Special watermarks for a table that has a key and no event time. They tell joins whether the table's source has
+/// loaded it completely, so that events can wait for the rows that they look up. During the first load, such a table
+/// has no watermark. See docs/decisions/0132-phases-of-sources.md.
 package enum LoadWatermark {
     /// The table is complete. `Int64.max` would mean that nobody reads the table.
     package static let complete: Int64 = .max - 1

@@ -1,3 +1,6 @@
+// The plan of a lookup, the building block of a multiway join. Such a join keeps each input in an index, and sends each
+// change through a chain of lookups, so that it stores no intermediate results.
+
 extension OperatorKind {
     /// Finds the partners of input 0's rows in input 1, which is an ``OperatorKind/index(key:)``. It keeps nothing.
     ///
@@ -5,7 +8,7 @@ extension OperatorKind {
     package struct Lookup: Hashable, Sendable, Codable {
         /// An inner join on keys alone, or a left join on a unique key.
         package var join: Join
-        /// Whether it sees the index with the epoch's changes, or as it was before them.
+        /// Whether the lookup sees the index with the epoch's changes, or as it was before them.
         package var seesChanges: Bool
         /// Whether changes that undo each other are left out first.
         package var consolidates: Bool

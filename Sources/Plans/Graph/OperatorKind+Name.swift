@@ -1,3 +1,5 @@
+// Two small facts about each kind of operator: whether it moves rows between workers, and the name that users see.
+
 extension OperatorKind {
     /// Whether the operator may send rows to other workers.
     package var isExchange: Bool {

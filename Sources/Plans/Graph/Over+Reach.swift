@@ -1,3 +1,6 @@
+// Works out how far window functions look back and ahead from a row. If that distance is bounded, the operator can
+// delete the old rows that no result can depend on any more.
+
 extension OperatorKind.Over {
     /// How far the calls look from a row: in rows, and in microseconds of the first sort key.
     package struct Reach: Sendable {

@@ -1,3 +1,6 @@
+// The parameters that a plan stores for the operator that walks through the rows of each key in the order of time. It
+// runs either a plug-in's processor or a `MATCH_RECOGNIZE` pattern.
+
 extension OperatorKind {
     /// Gives the rows of each partition to a processor, in the order of their times. See `KeyedProcessor`.
     ///

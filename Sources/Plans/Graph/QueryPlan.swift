@@ -13,18 +13,18 @@ package struct QueryPlan: Hashable, Sendable, Codable {
     package var offset: Int
     /// The tables of WITH RECURSIVE, each after those that it reads; nil for none.
     package var recursions: [Recursion]?
-    /// Whether it names something of ``SystemObjects``; nil for no.
+    /// Whether the query reads any of the ``SystemObjects``; nil for no.
     package var readsSystem: Bool?
-    /// The tables whose turns it takes, because of FOR UPDATE or FOR SHARE; nil for none. Those with false it does not
-    /// wait for.
+    /// The tables that the query locks because of FOR UPDATE or FOR SHARE, each with whether the query waits for the
+    /// lock; nil for none.
     package var locks: [RelationID: Bool]?
-    /// Committed rows that it does not see, because its transaction has replaced them; nil for none.
+    /// The committed rows that the query must not see, because its transaction has replaced them; nil for none.
     package var hidden: [RelationID: HiddenKeys]?
-    /// If it only scans one table, for the rows of these keys; nil otherwise.
+    /// The keys whose rows are wanted, if the query only scans one table for them; nil otherwise.
     package var wanted: HiddenKeys?
     /// Whether its scans give all rows that they look at, so that each operator can tell what it does; nil for no.
     package var isAnalyzed: Bool?
-    /// Whose processor time it takes. nil if none of the client's roles has a limit.
+    /// The roles whose share of processor time the query uses. nil if none of the client's roles has a limit.
     package var shares: [RoleShare]?
     /// Whether whoever runs it scans tables without a key in the log, instead of being given their rows; nil for no.
     package var scansLogs: Bool?

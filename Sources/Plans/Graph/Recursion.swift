@@ -1,3 +1,6 @@
+// The parameters that a plan stores for a recursive query in a materialized view. Ad-hoc queries use
+// `QueryPlan.Recursion` instead.
+
 extension OperatorKind {
     /// `WITH RECURSIVE` in a view: the rows of input 0, and all that a step makes of them, again and again.
     ///

@@ -1,7 +1,8 @@
-/// What a table, view or sink is known by in plans, shards, snapshots and messages. A name is only a binding to it.
+/// The permanent identifier of a table, view or sink in plans, shards, snapshots and messages. A name is only a binding
+/// to an id, so a relation can be renamed without changing what is stored.
 ///
-/// It is the first name and a number, such as `orders#12`, and is never used again. Relations of wire version 6 and
-/// earlier have no number, so all that was stored under their names stays valid.
+/// An id is the relation's first name and a number, such as `orders#12`, and is never used again. Relations of wire
+/// version 6 and earlier have no number, so all that was stored under their names stays valid.
 package struct RelationID: RawRepresentable, Hashable, Sendable, Comparable {
     package let rawValue: String
 

@@ -1,4 +1,5 @@
-/// What the members of a role may use of each node. A limit is nil if the role has none.
+/// The limits on the processor time, memory and disk that the members of a role may use on each node. They keep one
+/// role's queries and views from crowding out those of others. A limit is nil if the role has none.
 package struct RoleShare: Hashable, Sendable, Codable {
     package var role: String
     /// Percent of the node's processor time.

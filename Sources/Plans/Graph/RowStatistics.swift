@@ -28,7 +28,7 @@ package struct RowStatistics: Sendable {
     package let sample: Delta
     package let columns: [Values]
 
-    /// About so many rows are taken from each shard or partition.
+    /// The approximate number of rows that are sampled from each shard or partition.
     package static let sampleRows: Int = 512
 
     /// One batch of rows that are spread evenly over these, without weights. nil if there are none.
@@ -43,7 +43,7 @@ package struct RowStatistics: Sendable {
             Delta(columns: columns, count: count).gather)
     }
 
-    /// A value is frequent if the sample has it so often, and in one of fifty rows.
+    /// A value is frequent if the sample has it at least this many times, and in at least one of fifty rows.
     private static let frequentMin: Int = 5
 
     package init(rows: Double, sample: Delta) {

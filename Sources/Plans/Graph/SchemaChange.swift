@@ -1,5 +1,5 @@
-/// How a column of a source differs from what its other side has by now. See `docs/decisions/0111-schema-changes.md`.
-/// This is a stored format.
+/// Describes how a column of a source differs from the table in the external system (the *other side*), after somebody
+/// has altered that table. See `docs/decisions/0111-schema-changes.md`. This is a stored format.
 package struct SchemaChange: Hashable, Sendable, Codable {
     package enum Kind: String, Sendable, Codable {
         case added, widened, retyped, dropped
@@ -12,9 +12,11 @@ package struct SchemaChange: Hashable, Sendable, Codable {
     }
 
     package let kind: Kind
-    /// With our name, and the other side's type. The default of an added one is its value in earlier rows.
+    /// The column, with Dataprism's name and the other side's type. The default of an added column is its value in
+    /// earlier rows.
     package var column: ColumnSchema
-    /// Among ``SinkOrders/accepted``, it lets the source go on as it is defined. nil if the source needs none.
+    /// When this token is among ``SinkOrders/accepted``, the source goes on as it is defined. nil if the source needs
+    /// no token.
     package var token: String?
     /// Whether the table gets no changes at all meanwhile.
     package var stopsTable: Bool = false
@@ -54,9 +56,9 @@ package struct SchemaChange: Hashable, Sendable, Codable {
 package struct SourceUse: Hashable, Sendable, Codable {
     /// How many of its columns serve. The others are those of a release's other version.
     package var servingCount: Int
-    /// The places of those that a view or a sink needs.
+    /// The positions of the columns that a view or a sink needs.
     package var read: Set<Int> = []
-    /// Whether it names no columns, and so gets the other side's.
+    /// Whether the source declares no columns, and so gets those of the other side.
     package var follows: Bool = false
     /// Whether a new version reads all records again, and so finds values that it has not asked for.
     package var keepsRecords: Bool = false

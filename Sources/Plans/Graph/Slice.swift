@@ -1,3 +1,7 @@
+// Describes a backfill that recomputes only a *slice* of some views, such as the rows of a few keys or of a range of
+// time, which is much cheaper than recomputing them whole. `RowSlice` selects the rows, `PartialBackfill` is the plan,
+// and `PartialBackfillReport` counts the work.
+
 /// Some rows of a relation or an operator: those that pass all of its terms. Without terms, it has all rows.
 package struct RowSlice: Hashable, Sendable, Codable {
     package struct Term: Hashable, Sendable, Codable {
@@ -55,7 +59,8 @@ package struct PartialBackfillReport: Hashable, Sendable, Codable {
     /// Rows that were only in the former slice, and only in the new one.
     package var rowsRemoved: Int64 = 0
     package var rowsAdded: Int64 = 0
-    /// Of these rows, with their signs. It is 0 if they have only changed their worker. nil from older nodes.
+    /// A checksum of the removed and added rows, with their signs. It is 0 if the rows have only changed their worker.
+    /// Older nodes report nil.
     package var checksum: UInt64? = 0
 
     package init() {}

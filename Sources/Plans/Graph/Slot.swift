@@ -1,5 +1,6 @@
-/// A part of an expression that the SQL compiler computes elsewhere in the plan. Parts of each kind are numbered. In
-/// the end, a column replaces each slot, so a graph has none but `shared` ones.
+/// The kind of a placeholder in an expression. While the SQL compiler binds a query, a numbered slot stands for a value
+/// that another operator computes, such as an aggregate or a sub-query. In the end, a column replaces each slot, so a
+/// finished graph has only `shared` slots.
 package enum Slot: Hashable, Sendable, Codable {
     case aggregate
     case window

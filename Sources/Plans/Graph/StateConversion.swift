@@ -1,4 +1,5 @@
-/// How an operator of a view's new version gets its state, if it cannot load the state of a former operator as it is.
+/// Describes how an operator of a view's new version builds its state from the previous version, when it cannot load a
+/// former operator's state as it is. This lets a changed view keep its results without reading the whole log again.
 package struct StateConversion: Hashable, Sendable, Codable {
     /// The operator of the new version.
     package var successor: OperatorID

@@ -1,7 +1,9 @@
-/// Lets a new version of a table keep the verdicts of the version before it, on all records that the former one has judged.
+/// Lets a new version of a table accept and refuse old records exactly as the previous version did, so that changing a
+/// table does not change which of its past records count.
 ///
-/// The new version reads those records in a schema version that accepts and refuses exactly as the former version does. That schema version has no
-/// end while the new version is staged. The switch ends it, and a rollback begins another one.
+/// The new version reads those records in a schema version that applies the previous version's rules. That schema
+/// version has no end while the new version is staged. The switch to the new version ends it, and a rollback begins
+/// another one.
 package struct Succession: Hashable, Sendable, Codable {
     /// How the new version reads a record while the former version serves.
     package var schemaVersion: Lineage.SchemaVersion
@@ -25,7 +27,7 @@ extension Lineage {
 }
 
 extension Lineage.SchemaVersion {
-    /// It begins the name of a column that no field is to find.
+    /// The first character of the name of a column that no field of a record may match.
     package static var unusedMark: Character { "\u{1}" }
 
     /// Whether it covers all records that are still to come.
@@ -53,7 +55,7 @@ extension TableSchema {
         lineage = next
     }
 
-    /// Adds those of all its borders that it does not have yet.
+    /// Adds the borders of `all` that this version does not have yet.
     package mutating func catchUp(withBorders all: [[Int: Int64]]) {
         for border in all.dropFirst(borders.count) { add(border: border) }
     }

@@ -1,4 +1,6 @@
-/// Generated columns are computed when a record is read. No record has them, but a tombstone may name such a key.
+// What a table's definition says about its generated columns (`GENERATED ALWAYS AS`). They are computed when a record
+// is read, so records have no fields for them. The exception is a generated key, which a tombstone may name.
+
 extension TableSchema {
     package var hasGeneratedColumns: Bool { columns.contains { $0.generated != nil } }
     package var hasGeneratedKey: Bool { primaryKey.contains { columns[$0].generated != nil } }
@@ -34,7 +36,7 @@ extension TableSchema {
         return table
     }
 
-    /// How it reads the records that are appended now. A column that is no field is NULL.
+    /// The schema version in which the table reads the records that are appended now. A column without a field is NULL.
     package var presentSchemaVersion: Lineage.SchemaVersion {
         let places: [Int] = columns.indices.filter(isField)
         return Lineage.SchemaVersion(

@@ -1,3 +1,6 @@
+// The limit on the size of a table's records. It depends on where the records come from, and on the table's reading
+// rules.
+
 extension TableSchema {
     /// The most bytes of a record in most tables.
     package static let standardRecordBytesMax: Int = 1 << 20

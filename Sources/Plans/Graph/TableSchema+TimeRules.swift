@@ -1,7 +1,9 @@
-/// What a table has accepted stays accepted: a new lateness, skew or event time judges only later records. See
-/// `docs/decisions/0124-changes-in-place.md`.
+// Lets a table change its rules for event times (the column, the lateness and the skew) without changing its past. A
+// record that was accepted must stay accepted in every replay, so the table keeps a list of `TimeRule`s, and a new rule
+// judges only later records. See `docs/decisions/0124-changes-in-place.md`.
+
 extension TableSchema {
-    /// Whether its records stay in another system, or are computed.
+    /// Whether the table's records stay in another system, or are computed, instead of being stored in the log.
     package var isExternal: Bool { options["storage"] == "virtual" }
 
     /// False for a table whose rows a generator computes. Nobody judges those.
@@ -83,7 +85,8 @@ extension TableSchema {
         return end
     }
 
-    /// The same column for a version that lacks it, or has other values in it.
+    /// Returns the column with this table attached as its reader, for a version that lacks the column or has other
+    /// values in it.
     package func detached(_ column: TimeRule.Column) -> TimeRule.Column {
         guard let place: Int = column.place else { return column }
         var reader: TableSchema = self

@@ -1,3 +1,6 @@
+// The stored definitions of a column (`ColumnSchema`) and of a table (`TableSchema`). The SQL compiler makes them, the
+// catalog keeps them, and the decoders follow them to turn records into rows.
+
 /// A declared column of a table, or a column of a view.
 package struct ColumnSchema: Hashable, Sendable, Codable {
     package var name: String
@@ -132,7 +135,7 @@ package struct TableSchema: Hashable, Sendable, Codable {
     package var hasLoadPhase: Bool?
     /// Whether the key's columns may be NULL, as after `UNIQUE NULLS NOT DISTINCT`; nil means no.
     package var hasNullKeys: Bool?
-    /// The oldest first. nil if it never had any.
+    /// The corrections of the table's history, the oldest first. nil if it has never had any.
     package var amendments: [Amendment]?
     /// nil for the first version of a table.
     package var lineage: Lineage?
@@ -140,7 +143,7 @@ package struct TableSchema: Hashable, Sendable, Codable {
     package var timeRules: [TimeRule]?
     /// The lateness that the operators behind it were planned with. nil if that is the lateness of ``eventTime``.
     package var formerLateness: Int64?
-    /// Set only for its source. The catalog never stores it.
+    /// How the catalog uses the table. It is set only in the copy that the table's source gets, and is never stored.
     package var use: SourceUse?
     /// The name for the statements that its source suggests.
     package var currentName: String { use?.newName ?? name }

@@ -1,3 +1,7 @@
+// The parameters that a plan stores for the operators that depend on time: the as-of join (`AsOf`), the history of a
+// keyed table that such a join reads (`Versions`), and the filter that shows or hides rows as the watermark advances
+// (`Gate`).
+
 extension OperatorKind {
     /// Gives each left row the right row with the same keys whose time is nearest on one side of its own.
     ///

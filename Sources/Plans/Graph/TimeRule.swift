@@ -1,4 +1,6 @@
-/// How a table judges the event times of its records, from some offsets on. The next rule of the table ends this one.
+/// The rule by which a table refuses records whose event time is late or too far ahead, from some offsets on. A table
+/// whose rule was changed keeps all its rules, so that a replay judges each record as the first reading did. Each rule
+/// ends where the next begins.
 package struct TimeRule: Hashable, Sendable, Codable {
     /// A column that holds, or once held, a table's event time.
     package struct Column: Hashable, Sendable, Codable {

@@ -1,4 +1,6 @@
-/// Weights that mean more than "replace" and "remove", on the way from a source to its upsert operator.
+/// Encodes special commands in the weight of a row that goes from a source to the upsert operator of a table with a
+/// key. Ordinarily, +1 replaces the key's row and −1 removes it. The weights here truncate the table, keep some columns
+/// unchanged, or make the replacement conditional.
 package enum UpsertWeight {
     /// The row is alone in its batch, and its declared columns are NULL. Every worker gets it, and removes the rows that
     /// came from its partition.

@@ -1,6 +1,8 @@
-/// A slice of the key space. Placement moves whole slices.
+/// Maps keys to *vnodes* (virtual nodes), the equal slices of the hashed key space. Each worker owns some vnodes, and
+/// work is rebalanced by moving whole vnodes.
 ///
-/// Their number is fixed in the control log when a cluster is made. A process serves one log, so it has one number.
+/// The number of vnodes is fixed in the control log when a cluster is made. A process serves one log, so it has one
+/// number.
 package enum VNode {
     /// The number in logs that name none.
     package static let standardCount: Int = 256

@@ -1,4 +1,4 @@
-/// The rows whose values in some columns belong to some vnodes.
+/// Selects a part of a relation by hash: the rows whose values in `columns` hash to one of `vnodes`. See ``VNode``.
 package struct VNodeRows: Hashable, Sendable, Codable {
     package let columns: [Int]
     package let vnodes: Range<Int>

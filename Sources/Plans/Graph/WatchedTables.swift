@@ -1,3 +1,6 @@
+// Two questions about watermarks: which tables' watermarks a graph waits for, and whether a table reads its files only
+// once, so that its input comes to an end.
+
 extension Sequence<GraphNode> {
     /// The tables whose watermarks decide which rows these nodes show.
     package var watchedTables: Set<RelationID> {

@@ -1,3 +1,6 @@
+// The option `take_over`, which several sink connectors share. It keeps a new sink from destroying data that is already
+// in its target, unless the user allows that.
+
 extension ConnectorOption {
     /// For sinks that would overwrite or delete what others have written. A new sink stores it even if it is false, so a
     /// sink without it is one of an earlier release, which has its target already.

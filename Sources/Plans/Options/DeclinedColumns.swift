@@ -1,4 +1,5 @@
-/// The columns of a source's other side that the source does not want. It neither follows them nor logs their values.
+/// Reads and edits a source's option `declined_columns`: the columns of the external table that the user does not want.
+/// The source neither adds these columns to its own table nor writes their values to the log.
 package struct DeclinedColumns: Equatable, Sendable {
     package static let option = ConnectorOption(
         "declined_columns", .text,

@@ -1,4 +1,5 @@
-/// Something outside of Dataprism that a statement makes a node use.
+/// A resource outside of Dataprism that a statement makes a node use: files, a secret, a server or a connection. Each
+/// needs a right, so the uses of a statement are listed in order to check them.
 package enum ExternalUse: Hashable, Sendable {
     /// Files and folders.
     case files
@@ -13,7 +14,7 @@ extension ConnectorDescription {
         let named: String? = given[Connection.option]
         var uses: [ExternalUse] = named.map { [.connection($0)] } ?? (connects ? [.address] : [])
         for option in (source?.allOptions ?? []) + (sink?.options ?? []) + connection {
-            // The owner of a connection has needed the rights to what that names.
+            // The rights to what a connection names were already required of the connection's owner.
             if named != nil, connection.contains(where: { $0.name == option.name }) { continue }
             guard let value: String = option.key.flatMap({ given[$0] }) ?? option.standard else { continue }
             if option.name == SourceHistory.connectionOption {

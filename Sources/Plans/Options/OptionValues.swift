@@ -1,4 +1,5 @@
-/// The stored options of a table or sink, with their types. Missing ones have the default from the description.
+/// Gives a connector typed access to the options of a table or sink, which are stored as texts. A missing option has
+/// the default from its description, and a bad value gives an ``OptionError``.
 package struct OptionValues: Sendable {
     /// The name of the table or sink, for errors.
     private let owner: String

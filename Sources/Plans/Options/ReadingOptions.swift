@@ -1,3 +1,6 @@
+// The options that say how the text of a table's records is read, such as the encoding, the delimiter and the order of
+// dates, parsed from their stored texts.
+
 /// Whether the day or the month comes first in dates like 05/01/2026.
 package enum DateOrder: String, Hashable, Sendable, Codable {
     case dayFirst = "dmy"

@@ -2,7 +2,8 @@
 package struct SourceHistory: Sendable {
     /// A path or a pattern of the node's files, or an address that begins with `s3://`.
     package let path: String
-    /// The seam, in microseconds since 1970. nil for a table with a primary key, which needs none.
+    /// The event time at which the files end and the live input takes over (the *seam*), in microseconds since 1970.
+    /// nil for a table with a primary key, which needs no seam.
     package let until: Int64?
     /// nil if the ending of each file's name decides.
     package let format: String?

@@ -1,6 +1,7 @@
 internal import Glibc
 
-/// The encoding of a text that is not UTF-8, by a name that iconv knows.
+/// The character encoding of an input, by a name that iconv knows. Dataprism reads only UTF-8, so other text is
+/// detected here and converted with a ``Transcoder``.
 package struct TextEncoding: Hashable, Sendable {
     package let name: String
 
