@@ -45,7 +45,8 @@ extension Release.Member {
 }
 
 extension [CatalogOperation] {
-    /// Whether nodes of 0.6.0 could not follow them, because they change something in place or keep rules for event times.
+    /// Whether nodes of 0.6.0 could not apply these operations, because they change something in place or keep rules
+    /// for event times.
     package var needAlterations: Bool {
         contains { operation in
             switch operation {

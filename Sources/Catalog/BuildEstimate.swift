@@ -1,7 +1,7 @@
 /// An estimate of the work that building a new version of a relation takes: which operators keep their state, which
 /// must be built, and what they are built from.
 package struct BuildEstimate: Sendable {
-    /// Operators with state that it shares with relations that are there, or whose state its own operators take.
+    /// The stateful operators of existing relations that the new version shares, or whose state it takes over.
     package var kept: [GraphNode] = []
     /// The operators with state that are not in ``kept``, and so must be built.
     package var built: [GraphNode] = []
@@ -9,12 +9,13 @@ package struct BuildEstimate: Sendable {
     package var fromState: Set<RelationID> = []
     /// The tables whose records are read again.
     package var tablesRead: Set<RelationID> = []
-    /// It lacks what came of the records up to this append time, because they were deleted. nil if it lacks nothing.
+    /// The new version lacks the effects of the records up to this append time, because they were deleted. nil if it
+    /// lacks nothing.
     package var lacksBefore: Int64?
 }
 
 extension CatalogState {
-    /// The catalog must have what the deployment reads.
+    /// Estimates the work of building a deployment. The catalog must have the relations that the deployment reads.
     package func estimate(of deployment: Deployment) -> BuildEstimate {
         guard deployment.relation.schema == nil, let successor: Inheritance = deployment.relation.inheritance else {
             return estimate(ofBuilding: deployment)

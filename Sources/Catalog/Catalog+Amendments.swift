@@ -1,3 +1,6 @@
+// Keeps a table's amendments when the table is dropped and created again. An amendment corrects records of the table's
+// topic by their offsets, so it must also hold for the next table that reads this topic.
+
 extension Deployment {
     /// Gives a new table these amendments.
     package mutating func set(amendments: [Amendment]?) {
@@ -8,7 +11,8 @@ extension Deployment {
 }
 
 extension CatalogState {
-    /// ``leftAmendments`` once these relations are dropped. The offsets of a virtual topic end with its last table.
+    /// Returns the value that ``leftAmendments`` has once these relations are dropped. The amendments of a virtual
+    /// topic are not kept, because its offsets end with its last table.
     func amendments(leftBy ids: Set<RelationID>) -> [String: [Amendment]] {
         var left: [String: [Amendment]] = leftAmendments
         for case let gone? in ids.sorted().map({ self[$0] }) {

@@ -1,3 +1,6 @@
+// Looks up connections for the relations that use them. A connection is a named set of options for an external system.
+// A table or sink stores only the connection's name, so these functions add the options that the connection has now.
+
 extension CatalogState {
     /// The options of a table or sink, with those that its connection has now.
     package func connected(_ options: [String: String]) -> [String: String] {

@@ -1,4 +1,5 @@
-/// An entry is what users know by one name. It stands here as its version that serves. Releases may keep others beside that.
+/// Lists the catalog as users see it. A release may keep several versions of a relation, but only one version *serves*,
+/// which means that it has the relation's name. That version is called an *entry*, and the other ones are inactive.
 extension CatalogState {
     /// The active relations, in order of creation.
     package var entries: [Relation] { ordered.filter { $0.inactive == nil } }
@@ -7,13 +8,13 @@ extension CatalogState {
         relations(with: trait).filter { $0.inactive == nil }
     }
 
-    /// nil if this version is gone, or does not serve.
+    /// Returns the relation with this id, or nil if that version is gone or inactive.
     package func entry(_ id: RelationID) -> Relation? { standsBy(id) ? nil : self[id] }
 
-    /// Whether it is one of the other versions.
+    /// Whether the relation with this id is an inactive version.
     package func standsBy(_ id: RelationID) -> Bool { self[id]?.inactive != nil }
 
-    /// The version that serves in the place of this one. If there is none, this one.
+    /// Returns the id of the version that serves in the place of `id`, or `id` itself if there is no such version.
     package func serving(for id: RelationID) -> RelationID {
         self[id]?.inactive?.serving.flatMap { self[$0]?.id } ?? id
     }

@@ -1,5 +1,9 @@
+// Answers questions about the catalog's dependency graph, such as which relations read a table, or which operators
+// (nodes) feed a view. Relations and nodes are indexed by *traits*, so that an answer needs no scan of the whole
+// catalog.
+
 extension Relation: Listed {
-    /// What the catalog finds relations by, without visiting the others.
+    /// A property by which the catalog finds relations without visiting the others.
     package enum Trait: Comparable, Sendable {
         /// It reads this relation directly.
         case reads(RelationID)
@@ -68,7 +72,8 @@ extension GraphNode: Listed {
     }
 }
 
-/// Who reads what. Each answer costs what it visits, however large the catalog is. Lists are in order of creation.
+/// Queries of the dependency graph. The cost of an answer depends only on the items that it visits, however large the
+/// catalog is. Lists are in order of creation.
 extension CatalogState {
     package func relations(with trait: Relation.Trait) -> [Relation] { relations.all(with: trait) }
 
@@ -98,7 +103,7 @@ extension CatalogState {
         graph.all(of: ids.flatMap { graph.all(with: .owner($0)).map(\.id) })
     }
 
-    /// Whether a node of another relation reads one of theirs.
+    /// Whether a node of another relation reads a node of these relations.
     package func hasConsumers(_ ids: Set<RelationID>) -> Bool {
         nodes(ownedBy: ids).contains { node in
             graph.first(with: .reads(node.id), where: { !ids.contains($0.owner) }) != nil

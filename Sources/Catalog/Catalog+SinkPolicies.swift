@@ -1,4 +1,6 @@
-/// A sink whose owner is under row policies has them among its operators, and also depends on what their sub-queries read.
+/// Supports sinks whose owner is restricted by row policies. The policies are compiled into such a sink's operators, so
+/// the sink also depends on the relations that the policies' sub-queries read. A digest of the policies shows when they
+/// have changed.
 extension Restriction {
     /// The option in which such a sink keeps the ``digest(ofInputsOf:_:restriction:)`` that it was planned with. No
     /// statement can set it.

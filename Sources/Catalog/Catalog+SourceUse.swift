@@ -1,10 +1,15 @@
+// Works out how the pipeline uses a source's table: which columns its views read, and whether its columns were
+// discovered at the external system or written by a user. The handling of schema changes in the external system depends
+// on these facts.
+
 extension Relation {
-    /// It tells the columns that were found at a source from those that a user has written.
+    /// The text in a CREATE statement that marks its columns as discovered at the source, and not written by a user.
     package static let foundMark: String = "(\n    -- as the source had them\n"
-    /// It stands behind that if the source goes on following a schema registry or an Iceberg table.
+    /// The text that follows ``foundMark`` if the source keeps following a schema registry or an Iceberg table.
     package static let followingMark: String = "    -- and it follows them\n"
 
-    /// Whether it is a source that has taken its columns from the other side, and was not altered by hand since.
+    /// Whether the relation is a source that has taken its columns from the external system, and was not altered by
+    /// hand since.
     package var hasFoundColumns: Bool { schema != nil && statement.contains(Self.foundMark) }
 }
 
@@ -24,7 +29,7 @@ extension CatalogState {
         return use
     }
 
-    /// For the place of each column of a table, the views and sinks that serve and whose own operators need it.
+    /// Returns, for each column index of a table, the active views and sinks whose own operators need that column.
     package func columnReaders(of table: Relation) -> [Int: Set<RelationID>] {
         guard let first: OperatorID = table.node else { return [:] }
         // A join as of a time reads the table's records, and not its rows.

@@ -11,7 +11,7 @@ package struct CatalogState: Sendable {
     package static let relationsMax = 100_000
 
     package private(set) var relations: Listing<Relation> = Listing()
-    /// See ``show(former:)``.
+    /// Renamed or dropped relations that queries can still find. See ``show(former:)``.
     private var former: [RelationID: Relation] = [:]
     /// The id that each name stands for. Names are as SQL folds them: lower case unless they were quoted.
     package private(set) var bindings: SortedMap<String, RelationID> = SortedMap()
@@ -29,14 +29,14 @@ package struct CatalogState: Sendable {
     package private(set) var leftAmendments: [String: [Amendment]] = [:]
     /// Topics of the log that are being deleted. No new relation can use them until they are gone.
     package private(set) var deletedTopics: Set<String> = []
-    /// The oldest first.
+    /// The transactions whose rows may not have reached their topics yet, the oldest first.
     package private(set) var commits: [PendingCommit] = []
     /// The next operator id to assign. Ids are never reused, not even after a drop.
     package private(set) var nextOperator = 1
     /// The deployed nodes. They are not encoded with the catalog: see ``restore(nodes:)``.
     private(set) var graph: Listing<GraphNode> = Listing()
     package private(set) var releases: Releases = Releases()
-    /// What new relations may read of these nodes.
+    /// The index of the deployed nodes that new relations may share.
     package private(set) var known: KnownNodes = KnownNodes()
     /// Whether a new relation's id gets a number. A session sets this before it compiles a statement. Otherwise the id
     /// is the relation's name, as it is in the oldest control logs.
@@ -50,7 +50,7 @@ package struct CatalogState: Sendable {
     /// All relations in order of creation. The first call after a change copies them.
     package var ordered: [Relation] { relations.values }
 
-    /// Everything but the relations and their nodes.
+    /// A copy of the catalog without the relations and their nodes.
     package var bare: CatalogState {
         var bare: CatalogState = self
         bare.relations = Listing()
@@ -178,7 +178,7 @@ package struct CatalogState: Sendable {
         }
     }
 
-    /// A table with a ``Succession`` begins to serve at these offsets, or ceases to.
+    /// Notes the offsets at which a table with a ``Succession`` begins or ceases to serve.
     package mutating func add(border: [Int: Int64], to id: RelationID) {
         update(id) { table in
             guard var schema: TableSchema = table.schema else { return }
@@ -187,7 +187,7 @@ package struct CatalogState: Sendable {
         }
     }
 
-    /// Columns hold their enum, so they get its new name.
+    /// Gives an enum's new name to the columns of that type, because each column holds its own copy of the enum.
     private mutating func spreadName(ofType id: RelationID) {
         guard let own: Relation = relations[id], let type: EnumType = own.enumType else { return }
         for user in dependents(of: [id]) {
@@ -226,7 +226,8 @@ package struct CatalogState: Sendable {
         if relation.schema == nil ? relation.inheritance != nil : relation.cut != nil { noteSuccessors(deployment) }
     }
 
-    /// The operators of a new version that take the state of former ones have seen deleted records, too.
+    /// Notes in the tables below a new version that its operators which take over former state have seen deleted
+    /// records, too.
     private mutating func noteSuccessors(_ deployment: Deployment) {
         let successors: [Int] = deployment.relation.inheritance?.operators.keys.sorted() ?? []
         var (open, seen): ([RelationID], Set<RelationID>) = (deployment.relation.dependencies, [])
@@ -241,14 +242,15 @@ package struct CatalogState: Sendable {
         reviewKnown(from: changed)
     }
 
-    /// The tables of these nodes have lost rows. That changes what may be shared behind them.
+    /// Indexes the nodes downstream of `sources` again. Their tables have lost rows, which changes which nodes may be
+    /// shared.
     private mutating func reviewKnown(from sources: Set<OperatorID>) {
         let behind: [GraphNode] = nodes(from: sources)
         for node in behind.reversed() { known.remove(node.id) }
         for node in behind { noteKnown(node) }
     }
 
-    /// Removes relations with their nodes. Nodes that other relations share go to the first of these.
+    /// Removes relations with their nodes. A node that other relations share passes to the first of those relations.
     package mutating func remove(_ ids: Set<RelationID>) {
         leftAmendments = amendments(leftBy: ids)
         let gone: [Relation] = ids.compactMap { self[$0] }
@@ -301,9 +303,9 @@ package struct CatalogState: Sendable {
 }
 
 extension CatalogState: Hashable {
-    // The rest follows from these.
+    // // The other properties are derived from the compared ones.
     package static func == (first: CatalogState, second: CatalogState) -> Bool {
-        // Each prepared statement asks. Arrays that share their memory are compared in no time.
+        // Each prepared statement compares catalogs. Arrays that share their memory are compared in no time.
         first.nextOperator == second.nextOperator && (first.ordered == second.ordered || first.byID == second.byID)
             && first.nodes == second.nodes
             && first.namespaces == second.namespaces && first.connections == second.connections
@@ -352,7 +354,7 @@ extension CatalogState: Codable {
 
 /// One step of a change of the catalog. All steps of a change are accepted together, and take effect at one epoch.
 package indirect enum CatalogOperation: Hashable, Sendable, Codable {
-    /// It may read what earlier steps have created.
+    /// Creates a relation, which may read the relations that earlier steps have created.
     case create(Deployment)
     /// Drops relations. Dependents are listed before what they depend on.
     case drop([RelationID])
@@ -394,11 +396,11 @@ package indirect enum CatalogOperation: Hashable, Sendable, Codable {
     case setInactive(RelationID, InactiveVersion?)
     /// Adds topics that no table reads to ``CatalogState/deletedTopics``.
     case deleteTopics([String])
-    /// Says that they are gone.
+    /// Says that these topics have been deleted from the log.
     case topicsDeleted([String])
     /// Adds to ``CatalogState/commits``.
     case commit(PendingCommit)
-    /// Says that its rows are in their topics.
+    /// Says that the rows of the pending commit with this id are in their topics.
     case committed(Int64)
     /// Sets ``Relation/review``.
     case review(RelationID, FaultReview)

@@ -1,10 +1,14 @@
+// The catalog's records of the two kinds of data-quality check. An expectation is a rule about rows, whose violations a
+// materialized view collects. An alert is a query that runs at intervals, and fires for the rows that it returns.
+
 /// Marks a materialized view whose rows are violations of a rule.
 package struct Expectation: Hashable, Sendable, Codable {
     package enum Action: String, Sendable, Codable, CaseIterable {
         case count
-        /// What reads the target does not get the violating rows.
+        /// The readers of the target do not get the violating rows.
         case exclude
-        /// While there is a violation, what is behind the targets shows its last epoch without one.
+        /// While there is a violation, the relations downstream of the targets show their last epoch without a
+        /// violation.
         case hold
     }
 
@@ -33,7 +37,7 @@ package struct Alert: Hashable, Sendable, Codable {
     package var pending: Int64 = 0
     /// Microseconds between two runs of the query.
     package var interval: Int64 = 1_000_000
-    /// Microseconds after which a firing is told again. nil for never.
+    /// Microseconds after which a firing is reported again. nil for never.
     package var repeats: Int64? = 3_600_000_000
 
     package init(query: String) { self.query = query }

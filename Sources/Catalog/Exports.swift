@@ -1,2 +1,2 @@
-// A relation is made of these types.
+// Re-exports `Plans`, because relations are made of that module's types, and every user of the catalog needs them.
 @_exported public import Plans

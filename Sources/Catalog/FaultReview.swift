@@ -39,8 +39,8 @@ package struct FaultReview: Hashable, Sendable, Codable {
 }
 
 extension Relation {
-    /// Whether a corrected fault can affect its rows. Of the tables, those are the ones that have misread Debezium, and later
-    /// versions, which may have another key than the first.
+    /// Whether a corrected fault can affect the relation's rows. A table can be affected if it has misread Debezium's
+    /// records, or if it is a later version, which may have another key than the first.
     package var isReviewable: Bool { isMaintained || hasMisreadDebezium || schema?.lineage != nil }
 
     /// Whether it is a table of Debezium's records whose reading rules did not decode the values.

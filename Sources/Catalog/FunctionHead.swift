@@ -1,7 +1,7 @@
-/// What makes a relation a function in SQL.
+/// The signature, body and attributes of a function that a user has written in SQL.
 ///
-/// Such a function is kept as an inlined view whose name has the types of its parameters: `tax(numeric)`. So it has an
-/// owner, dependencies and versions like any view. Its columns are those of its result.
+/// The catalog keeps such a function as an inlined view whose name has the types of its parameters: `tax(numeric)`. So
+/// the function has an owner, dependencies and versions like any view. Its columns are those of its result.
 package struct FunctionHead: Hashable, Sendable, Codable {
     package struct Parameter: Hashable, Sendable, Codable {
         package var name: String?
@@ -14,7 +14,7 @@ package struct FunctionHead: Hashable, Sendable, Codable {
         }
     }
 
-    /// These stay the same while a version is inactive.
+    /// The function's name. It stays the same while a version is inactive, and so does the schema.
     package var name: String
     package var schema: String
     package var parameters: [Parameter]
@@ -51,7 +51,7 @@ extension CatalogState {
     /// The functions that serve, in order of creation.
     package var functions: [Relation] { entries(with: .function) }
 
-    /// What a relation reads itself or through functions, without these and without types.
+    /// Returns the relations that a relation reads, directly or through functions. Functions and types are left out.
     package func inputs(of relation: Relation) -> [RelationID] {
         guard !signatures.isEmpty else { return relation.dependencies.filter { self[$0]?.kind != .type } }
         var (open, seen): ([RelationID], Set<RelationID>) = (relation.dependencies, [])

@@ -2,7 +2,7 @@
 /// get them from the state of the operators that they share with other relations, if that state has all the rows.
 /// Otherwise they read the log again.
 package struct ImportPlan: Sendable {
-    /// Gives all rows that have passed a place of the graph, and then their changes.
+    /// A place in the graph of operators whose state supplies all rows that have passed it, and then their changes.
     package struct StateImport: Hashable, Sendable, Codable {
         package var node: OperatorID
         /// The input whose rows the node keeps. nil for its output.
@@ -25,7 +25,7 @@ package struct ImportPlan: Sendable {
     package private(set) var copies: [GraphNode] = []
     /// The tables whose records are read.
     package private(set) var tables: Set<RelationID> = []
-    /// Copies whose state is made of records that were deleted. They would not give the same rows again.
+    /// The copies whose original's state comes from deleted records. These copies would not give the same rows again.
     package private(set) var lost: Set<OperatorID> = []
     /// Operators that do not run again and may have met row errors.
     package private(set) var fallible: Set<OperatorID> = []
@@ -144,7 +144,8 @@ package struct ImportPlan: Sendable {
         }
     }
 
-    /// Views and tables answer for their own errors.
+    /// Returns the operators up to an import that may have met row errors. The search stops at views, because views and
+    /// tables report their own errors.
     private func fallible(upTo stateImport: StateImport) -> Set<OperatorID> {
         var open: [OperatorID] =
             stateImport.port.flatMap { catalog.node(stateImport.node)?.inputs[$0] }.map { [$0] } ?? [stateImport.node]

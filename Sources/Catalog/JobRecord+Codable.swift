@@ -1,4 +1,5 @@
-/// Erasures and partial replays are stored with the fields of a release. Only this file knows that.
+/// Encodes and decodes the records of jobs for the control log. Erasures and partial replays are stored with the fields
+/// of a release, and this file hides that format from all other code.
 extension JobRecord: Codable {
     private struct Stored: Codable {
         var number: Int

@@ -14,7 +14,7 @@ package indirect enum JobRecord: Hashable, Sendable {
         package var begun: Release.Act
         /// nil until it has taken effect.
         package var done: Release.Act?
-        /// What holds it up, or why it has ended early.
+        /// Why the job is held up, or why it has ended early.
         package var note: String?
 
         package init(number: Int, source: String, begun: Release.Act) {
@@ -63,7 +63,7 @@ package indirect enum JobRecord: Hashable, Sendable {
         }
     }
 
-    /// Whether the list keeps it however old it is. All releases of Dataprism must agree on that.
+    /// Whether the list of jobs keeps this job however old it is. All releases of Dataprism must agree on that.
     var mustStay: Bool {
         switch self {
         case .release(let release): release.isKept || release.isPending || release.withdrawnPlugins != nil
@@ -79,11 +79,12 @@ package indirect enum JobRecord: Hashable, Sendable {
     package var feature: FeatureRecord? { if case .feature(let own) = self { own } else { nil } }
 }
 
+/// The record of an erasure, which removes records from the log for good.
 package struct ErasureRecord: Hashable, Sendable {
     /// What is left to do. It names offsets, and never values.
     package struct Work: Hashable, Sendable, Codable {
         package var topic: String
-        /// The records that go.
+        /// The records to erase.
         package var records: OffsetSet = OffsetSet()
         /// The records to erase in the topic that the table was copied from.
         package var formerRecords: OffsetSet = OffsetSet()

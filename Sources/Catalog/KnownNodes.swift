@@ -19,7 +19,7 @@ package struct KnownNodes: Sendable {
     /// Nodes that do the same, in order.
     private struct Equivalents: Sendable {
         var key: Key
-        /// It stands for them in keys, also when the node with this id has gone.
+        /// The id that stands for the whole group in keys, even after the node with this id has gone.
         var name: OperatorID
         var entries: [Entry]
     }
@@ -71,7 +71,7 @@ package struct KnownNodes: Sendable {
         facts[node.id] = Facts(name: bucket[place].name, hash: hash, isShareable: isShareable, cuts: cuts)
     }
 
-    /// Forgets a node. Those that read it must go, too.
+    /// Forgets a node. The nodes that read it must be removed, too.
     mutating func remove(_ id: OperatorID) {
         update(id) { $0.remove(at: $1) }
         facts[id] = nil
@@ -100,7 +100,8 @@ package struct KnownNodes: Sendable {
         equivalents.isEmpty ? nil : equivalents[Self.hash(of: key)]?.first { $0.key == key }?.entries.first
     }
 
-    /// A new node does the same as one that is there, which is not read instead of it.
+    /// Notes that a new node computes the same as an existing one, although the existing node is not shared in its
+    /// place.
     package mutating func add(_ id: OperatorID, like entry: Entry) {
         facts[id] = Facts(name: facts[entry.id]?.name ?? entry.id)
     }

@@ -1,10 +1,12 @@
-/// What a ``Listing`` holds.
+// An indexed collection for the catalog's relations and operators, so that a look-up needs no scan of a large catalog.
+
+/// An item of a ``Listing``.
 package protocol Listed: Sendable {
     associatedtype ID: Comparable & Sendable
     associatedtype Trait: Comparable & Sendable
 
     var id: ID { get }
-    /// What it can be looked up by.
+    /// The properties by which the item can be looked up.
     var traits: [Trait] { get }
 }
 
@@ -69,7 +71,7 @@ package struct Listing<Item: Listed>: Sendable {
         return found
     }
 
-    /// Puts it behind all others whose rank is not higher.
+    /// Adds the item after all items whose rank is not higher.
     mutating func add(_ item: Item, rank: Int64 = 0) {
         remove(item.id)
         let place = Position(rank: rank, number: nextNumber)

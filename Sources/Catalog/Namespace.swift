@@ -1,13 +1,13 @@
 /// An SQL schema: a group of relations whose names are unique within the group.
 package struct Namespace: Hashable, Sendable, Codable {
-    /// It is there from the beginning.
+    /// The schema that exists from the beginning.
     package static let standard: String = "public"
-    /// Their relations are the node's own.
+    /// The schemas whose relations the node itself provides.
     package static let system: [String] = ["pg_catalog", "information_schema", "dataprism"]
     package static let countMax: Int = 1_000
 
     package var name: String
-    /// It stays through a rename, and is never used again. The first `public` has 0.
+    /// The schema's number, which stays through a rename and is never used again. The first `public` has 0.
     package var number: Int
     /// The role that owns the schema. nil stands for `admin`.
     package var owner: String?

@@ -1,3 +1,7 @@
+// Transfers a partial backfill to new versions of its views. A partial backfill computes only some of a view's rows
+// again, and it names operators by their ids. New versions have other ids, so this file pairs their operators with the
+// old ones.
+
 extension PartialBackfill {
     /// This partial backfill names the nodes of old versions. The result names those of their new versions, which take the rest
     /// from the old ones. nil unless both have the same plans.

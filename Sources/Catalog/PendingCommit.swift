@@ -2,7 +2,7 @@
 /// the rows are in a journal.
 package struct PendingCommit: Hashable, Sendable, Codable {
     package var id: Int64
-    /// For each topic, where its records are in the journal.
+    /// For each topic, the offsets of its records in the journal.
     package var rows: [String: OffsetSet]
     /// The relations and versions that its change has made, or has given other readers.
     package var created: [RelationID]?

@@ -1,3 +1,6 @@
+// Says how much state a new version of a view or sink takes over from its former version, instead of computing that
+// state again from the log. The compiler records this in `Relation.inheritance`. These helpers interpret that record.
+
 extension Relation {
     /// Whether it is a view or a sink that begins with all the state of its former version, and with that version's rows.
     package var inheritsAllState: Bool {
@@ -20,7 +23,8 @@ extension CatalogState {
         nodes(upTo: Set(successor.operators.keys.map { OperatorID($0) }))
     }
 
-    /// The other operators of a deployment that the catalog has.
+    /// Returns the deployment's operators that neither take over state nor feed one that does. The catalog must have
+    /// the deployment.
     package func nodes(of deployment: Deployment, builtAfter successor: Inheritance) -> [GraphNode] {
         let first: Set<OperatorID> = Set(nodes(upToSuccessorsOf: successor).map(\.id))
         return deployment.graph.nodes.filter { !first.contains($0.id) }

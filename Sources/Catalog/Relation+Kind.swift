@@ -1,5 +1,9 @@
+// The kinds of relation that the catalog holds, and the properties that follow from a relation's kind. Everything with
+// a name is a `Relation`, even a function, an enum or a sequence, so that all kinds share owners, dependencies and
+// versions.
+
 extension Relation {
-    /// What it is. See `docs/decisions/0104-catalog-items.md`.
+    /// The kind of a relation. See `docs/decisions/0104-catalog-items.md`.
     package indirect enum Kind: Hashable, Sendable {
         case table(TableSchema)
         case alert(Alert, states: TableSchema)
@@ -13,7 +17,8 @@ extension Relation {
         case function(FunctionHead)
         /// An enum. Its one column has the type.
         case type
-        /// Its one column is numbered as an identity column is. An owned one goes with the table that uses it.
+        /// A sequence. Its only column is numbered as an identity column is. An owned sequence is dropped with the
+        /// table that uses it.
         case sequence(isOwned: Bool)
 
         /// The word for this kind in statements and messages.
@@ -32,7 +37,7 @@ extension Relation {
         }
     }
 
-    /// How it reads its topic. nil if it has none.
+    /// How the relation reads its topic. nil if it has no topic.
     package var schema: TableSchema? {
         switch kind {
         case .table(let schema), .alert(_, let schema), .recordedFunction(_, let schema): schema

@@ -1,3 +1,6 @@
+// The catalog's central types: `Relation`, which describes one version of a table, view or sink, and `Deployment`,
+// which carries a new relation and its operators to all nodes.
+
 /// One compiled CREATE statement, as a control record carries it. Nodes execute it and never plan.
 package struct Deployment: Hashable, Sendable, Codable {
     @Indirect package var relation: Relation
@@ -7,7 +10,7 @@ package struct Deployment: Hashable, Sendable, Codable {
     package var beginsEmpty: Bool?
     /// Whether its statement returns before the view has its rows. nil for no.
     package var isBackground: Bool?
-    /// The table whose grants it gets. The same change drops that one.
+    /// The table whose grants the new relation gets. The same change drops that table.
     package var succeeds: RelationID?
     /// For a table that an amendment replaces: what can differ in its views, by the nodes that they have now.
     package var partialBackfill: PartialBackfill?
@@ -32,9 +35,9 @@ package struct Deployment: Hashable, Sendable, Codable {
 /// with its operators. The relation has what later statements need in order to read it: its columns, its key, its event
 /// times, and the operator that gives its rows. ``StoredRelation`` is its form in the control log.
 package struct Relation: Hashable, Sendable {
-    /// nil if the id is the name.
+    /// The relation's id, or nil if the id is the name.
     var ownID: RelationID?
-    /// With its schema, unless that is `public`: see ``Namespace/fullName(_:in:)``.
+    /// The relation's name, with its schema unless that is `public`: see ``Namespace/fullName(_:in:)``.
     package private(set) var name: String
     /// The relation's schema, or nil for `public`.
     var namespace: String?
@@ -84,7 +87,7 @@ package struct Relation: Hashable, Sendable {
     package var comment: String?
     /// The comments on the columns, by column name, or nil if there are none.
     package var columnComments: [String: String]?
-    /// nil if there are none. See ``allConstraints``.
+    /// The table's constraints, or nil if there are none. See ``allConstraints``.
     package var constraints: [Constraint]?
     /// The relation's indexes in order of creation, or nil if it has none.
     package var indexes: [RelationIndex]?
@@ -104,7 +107,7 @@ package struct Relation: Hashable, Sendable {
     package var starts: [ViewStart]?
     /// For a view: the names that its renamed columns had at first, by their present names. nil if none was renamed.
     package var firstColumnNames: [String: String]?
-    /// nil if it takes nothing from a former version.
+    /// The state that this version takes over from a former version, or nil if it takes none.
     package var inheritance: Inheritance?
 
     /// The expectations that keep rows of its inputs from it. nil if there are none.
@@ -117,7 +120,8 @@ package struct Relation: Hashable, Sendable {
         package var nextOperator: Int
         /// The append time of the newest deleted record, in microseconds since 1970.
         package var time: Int64
-        /// Later operators that have taken the state of such ones. nil if there are none.
+        /// Later operators that have taken over the state of operators which saw the deleted records. nil if there are
+        /// none.
         package var successors: [Int]?
 
         private enum CodingKeys: String, CodingKey {
@@ -152,7 +156,7 @@ package struct Relation: Hashable, Sendable {
     /// Whether it is a table's new version that an open transaction has made.
     package var isUncommittedVersion: Bool { sequence == 0 && schema != nil && inheritance != nil }
 
-    /// What other systems know it by: the files of a sink, for example, are not renamed.
+    /// The name by which other systems know the relation. The files of a sink, for example, are not renamed.
     package var firstName: String { formerName ?? name }
 
     /// Whether nodes of wire version 6 would take another text for its id.
@@ -191,7 +195,7 @@ package struct Relation: Hashable, Sendable {
     package mutating func follow(_ sink: Relation, beginsAnew: Bool, _ catalog: CatalogState) {
         (formerName, history, orders) = (sink.formerName, sink.history, sink.orders)
         (namespace, comment, columnComments) = (sink.namespace, sink.comment, sink.columnComments)
-        // One that has no place yet comes from the same change, and never runs.
+        // A sink without a sequence number was created by the same change, and never runs.
         if sink.sequence > 0 {
             let inputs: [SinkInput] = SinkInput.all(of: sink, catalog).suffix(SinkHistory.inputsMax)
             history = SinkHistory(id: history?.id ?? sink.sequence, inputs: inputs, forgetsUpTo: history?.forgetsUpTo)

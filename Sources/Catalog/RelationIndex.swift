@@ -40,7 +40,7 @@ extension Relation {
         return kept
     }
 
-    /// Puts an index in the place of the one with this name. nil only removes that.
+    /// Replaces the index with this name, or adds it. nil removes the index.
     mutating func setIndex(named name: String, to index: RelationIndex?) {
         var all: [RelationIndex] = indexes ?? []
         let place: Int = all.firstIndex { $0.name == name } ?? all.count

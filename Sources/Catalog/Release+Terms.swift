@@ -1,3 +1,7 @@
+// The parts of a release's record that are not versions of relations: the effects that the user has accepted, the
+// changes of rights and connections, and where the release came from. A release is a change of the pipeline that takes
+// effect at once as a whole.
+
 extension Release {
     /// What a release holds besides relations, and what its user has agreed to.
     package struct Terms: Hashable, Sendable, Codable {
@@ -10,11 +14,12 @@ extension Release {
         package var rights: [String] = []
         /// Whether its relations have no other grants and policies than these.
         package var hasAllRights: Bool = false
-        /// What a rollback runs instead.
+        /// The statements about rights that a rollback runs instead of ``rights``.
         package var formerRights: [String] = []
-        /// The connections that it changes, as the version has them that does not serve.
+        /// The connections that the release changes, as the inactive version has them.
         package var connections: [Connection] = []
-        /// What it has found on the other sides of its sources and sinks. nil for nothing.
+        /// The effects that the release has found in the external systems of its sources and sinks. nil if there are
+        /// none.
         package var findings: [Finding]?
         /// Whether it only follows the other side of a source. nil means no.
         package var followsSource: Bool?
@@ -70,8 +75,9 @@ extension Release {
     /// Whether a single statement has begun the release. Otherwise it comes from a pipeline's text or from a source.
     package var isOfStatement: Bool { terms?.isOfStatement ?? (file == nil) }
 
-    /// Whether it stands for changes of a source's other side that nobody has accepted yet. It has built nothing. Its digest
-    /// is the source's topic, and it has a failure if the table gets no changes meanwhile.
+    /// Whether the release stands for changes in a source's external system that nobody has accepted yet. Such a
+    /// release has built nothing. Its digest is the source's topic, and it has a failure if the table gets no changes
+    /// meanwhile.
     package var isPending: Bool { state == .blocked && !isKept }
 
     package var stoppedSinks: [Deployment] { members.compactMap { $0.old?.stopped ?? $0.new?.stopped } }

@@ -1,11 +1,12 @@
-/// New versions of relations, which are built beside the ones that serve and then take their names in one change.
+/// The record of a release: a change of the pipeline whose new versions of relations are built beside the versions that
+/// serve, and then take over their names in one change of the catalog, the *switch*.
 ///
-/// This is only the record. The change that stores it also creates, moves or drops the relations.
+/// This type is only the record. The change that stores it also creates, moves or drops the relations.
 package struct Release: Hashable, Sendable, Codable {
     package enum State: String, Sendable, Codable {
         /// The new versions are inactive, or are being built.
         case staged
-        /// The same, but the gate has refused them. The next release takes their place.
+        /// Like `staged`, but the gate has refused the new versions. The next release takes their place.
         case blocked
         case switched
         case rolledBack = "rolled back"
@@ -17,9 +18,9 @@ package struct Release: Hashable, Sendable, Codable {
     package struct Member: Hashable, Sendable, Codable {
         package enum Change: String, Sendable, Codable {
             case added, changed, dropped
-            /// It gets no new version, only another name or other ``Member/options``.
+            /// The relation gets no new version, only another name or other ``Member/options``.
             case renamed
-            /// Its statement is the same, but something that it reads is not.
+            /// The relation's statement is the same, but one of its inputs changes.
             case follows
             /// The relation's statement is unchanged, but its rows are computed again.
             case rebuilt
@@ -66,7 +67,7 @@ package struct Release: Hashable, Sendable, Codable {
         package var name: String { Namespace.fullName(localName, in: schema) }
     }
 
-    /// A rule of the gate.
+    /// A rule of the gate, which is the check that a release must pass before its switch.
     package struct Rule: Hashable, Sendable, Codable {
         /// nil for all relations that get a new version.
         package var relation: String?
@@ -129,9 +130,9 @@ package struct Release: Hashable, Sendable, Codable {
     package var state: State = .staged
     /// The name of its file, or the first words of its statement.
     package var source: String
-    /// Tells whether the same text is released again.
+    /// A hash that tells whether the same text is released again.
     package var digest: String = ""
-    /// Each comes after those that it reads. Those that are dropped come last.
+    /// The changed relations, each after those that it reads. Dropped relations come last.
     package var members: [Member] = []
     package var rules: [Rule] = []
     /// Statements for comments and indexes that the file gives to relations which stay. They run with the switch.
@@ -156,7 +157,7 @@ package struct Release: Hashable, Sendable, Codable {
     /// The keys of the versions of plug-ins' functions that it has brought in, while it is rolled back. nil for none.
     package var withdrawnPlugins: [String]?
 
-    /// Older ones are forgotten.
+    /// How many releases the catalog remembers. Older releases are forgotten.
     package static let keptMax: Int = 100
 
     package init(number: Int, source: String, staged: Act) {

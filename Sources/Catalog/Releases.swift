@@ -1,9 +1,9 @@
 /// The part of the catalog that records releases and other jobs, and the pipeline files that were released. Beyond
 /// `Release.keptMax` jobs, old ones are forgotten.
 package struct Releases: Hashable, Sendable {
-    /// The newest last.
+    /// The jobs, the newest last.
     package private(set) var jobs: [JobRecord] = [] { didSet { all = jobs.compactMap(\.release) } }
-    /// The releases among them.
+    /// The releases among the jobs.
     package private(set) var all: [Release] = []
     /// The pipeline files that were released, as they are now.
     package private(set) var files: [Release.File] = []

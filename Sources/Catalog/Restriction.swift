@@ -1,3 +1,6 @@
+// Describes the part of a relation that a client may use under column grants and row policies. The SQL compiler applies
+// such a `Restriction` wherever the client's statement reads or writes the relation.
+
 /// The condition of a row policy.
 package struct RowCondition: Hashable, Sendable, Codable {
     package var text: String
@@ -51,7 +54,7 @@ package struct Restriction: Hashable, Sendable {
         (self.user, self.columns, self.rows) = (user, columns, rows)
     }
 
-    /// Whether it is known to show all that another part of the same relation shows. nil stands for nothing.
+    /// Whether this restriction is known to show all that `other` shows of the same relation. nil stands for no access.
     package func covers(_ other: Restriction?) -> Bool {
         guard let other else { return true }
         let hasColumns: Bool = columns.map { own in other.columns?.isSubset(of: own) == true } ?? true
@@ -70,7 +73,7 @@ package struct Restriction: Hashable, Sendable {
 }
 
 extension Relation {
-    /// For each of its columns that another version has too, the name there.
+    /// Returns, for each column that another version of the relation has too, the column's name in that version.
     package func columnNames(in other: Relation) -> [String: String] {
         let ownFirstNames: [String: String] = schema?.lineage?.firstNames ?? firstColumnNames ?? [:]
         let otherFirstNames: [String: String] = other.schema?.lineage?.firstNames ?? other.firstColumnNames ?? [:]

@@ -7,7 +7,8 @@ package struct SinkHistory: Hashable, Sendable, Codable {
     package var id: Int64
     /// The newest last.
     package var inputs: [SinkInput]
-    /// What was written of this input and earlier ones no longer counts: the sink has begun anew. nil if it never has.
+    /// The sequence number of the last input whose output no longer counts, because the sink has begun anew. nil if it
+    /// never has.
     package var forgetsUpTo: Int64?
 
     /// How many of the newest inputs are kept. The driver adds the older inputs that the sink's last batch names.
@@ -42,7 +43,7 @@ package struct SinkInput: Hashable, Sendable, Codable {
 }
 
 extension CatalogState {
-    /// The same with a sink that was dropped. nil if its input is gone too.
+    /// Returns a copy of the catalog that also has a dropped sink. nil if the sink's input is gone too.
     package func with(stopped sink: Deployment) -> CatalogState? {
         let inputs: Set<OperatorID> = Set(sink.graph.nodes.flatMap(\.inputs)).subtracting(sink.graph.nodes.map(\.id))
         guard inputs.allSatisfy({ node($0) != nil }) else { return nil }

@@ -1,6 +1,6 @@
 /// The commands that administrators have given to a sink or a source, as the catalog stores them.
 package struct SinkOrders: Hashable, Sendable, Codable {
-    /// It writes nothing, and its changes wait.
+    /// Whether the sink is paused. It then writes nothing, and its changes wait.
     package var isPaused: Bool = false
     /// The place of a refused row that is to become a dead letter. No later row has the same place.
     package var skipped: String?
@@ -11,7 +11,7 @@ package struct SinkOrders: Hashable, Sendable, Codable {
     /// For a source: the newest ``SchemaChange/token``s that a release has accepted.
     package var accepted: [String]?
 
-    /// For ``resetAt``, from a statement that does not know the version.
+    /// The value for ``resetAt`` that a statement uses when it does not know the catalog's version.
     package static let withThisChange: Int64 = .max
 
     package init() {}

@@ -1,6 +1,7 @@
 internal import Synchronization
 
-/// A map in the order of its keys. Copies share its pages, so a change copies one page and the list of pages.
+/// A map that is sorted by its keys, and cheap to copy and change. The catalog uses it because copies of the catalog
+/// are changed all the time. Copies share the map's pages, so a change copies only one page and the list of pages.
 package struct SortedMap<Key: Comparable & Sendable, Value: Sendable>: Sendable {
     private struct Page: Sendable {
         var keys: [Key]

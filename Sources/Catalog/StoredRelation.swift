@@ -128,7 +128,7 @@ extension Relation: Codable {
 }
 
 extension Relation.Kind {
-    /// The log has it at the end of an owned sequence's statement.
+    /// The text with which the stored statement of an owned sequence ends.
     package static let ownedMark: String = " -- owned by its column"
 
     static func sequence(storedAs statement: String) -> Self { .sequence(isOwned: statement.hasSuffix(ownedMark)) }

@@ -28,13 +28,13 @@ package struct SystemRelation: Sendable {
         (self.schema, self.name, self.columns, self.key) = (schema, name, columns, key)
     }
 
-    /// What plans scan. No other relation's name may begin so.
+    /// The id by which plans scan the relation. No other relation's name may have this prefix.
     package var id: RelationID { RelationID("_dataprism.\(schema).\(name)") }
 }
 
 /// A function whose value depends on the catalog or the session.
 package struct SystemSignature: Sendable {
-    /// Begins the keys of their calls.
+    /// The prefix of the keys of calls to system functions.
     package static let keyPrefix: String = "pg_catalog."
 
     package let name: String

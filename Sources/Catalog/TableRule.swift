@@ -12,7 +12,7 @@ package struct TableRule: Hashable, Sendable {
 
     package let name: String
     package let kind: Kind
-    /// Tells the rule from a former one with the same name.
+    /// The definition, which distinguishes the rule from a former one with the same name.
     private let definition: [String]
 
     fileprivate init(_ name: String, _ kind: Kind, definition: [String]) {
