@@ -30,7 +30,8 @@ final class AccumulatorState: AggregateState {
         _ slots: UnsafeBufferPointer<Int32>, _ columns: [Column], _ weights: UnsafeBufferPointer<Int64>?
     ) {
         for sign: Int64 in weights == nil ? [1] : [1, -1] {
-            // The slot and the row of each, so that sorting brings the rows of a group together.
+            // Each pair has a slot in its upper half and a row in its lower half, so sorting brings a group's rows
+            // together.
             var pairs: [Int64] = []
             for row in slots.indices {
                 for _ in 0..<max((weights?[row] ?? 1) * sign, 0) {

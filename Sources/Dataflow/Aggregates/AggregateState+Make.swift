@@ -1,5 +1,8 @@
+// Chooses the subclass of `AggregateState` that computes an aggregate call. The choice depends on the function, on the
+// types of its arguments, and on whether rows can ever be retracted.
+
 extension AggregateState {
-    /// The state for a call over columns of these types.
+    /// Creates the state for a call over columns of these types.
     static func make(_ call: AggregateCall, inputTypes: [DataType], isAppendOnly: Bool) throws(GraphError)
         -> AggregateState
     {

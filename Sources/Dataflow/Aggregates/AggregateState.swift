@@ -1,6 +1,8 @@
 internal import CXXHash
 
-/// The accumulators of one aggregate call, one for each group slot.
+/// The base class for the running state of one aggregate call, such as `sum(x)`, in all groups. A group is identified
+/// by its *slot*, the small integer that a ``KeyTable`` gives to the group's key. This file also has the states of
+/// count, sum and avg.
 ///
 /// Each update has slots, an argument column without NULLs, and optional weights. Rows that do not count (NULL
 /// arguments or a false FILTER) were removed before. Retracting a row exactly undoes its insertion.
@@ -30,16 +32,16 @@ class AggregateState {
 
     var byteCount: Int { 0 }
 
-    /// Whether it is a ``RowsState``. A snapshot has any other as the bytes of ``pass(_:_:)``.
+    /// Whether this is a ``RowsState``. A snapshot stores any other state as the bytes of ``pass(_:_:)``.
     var isKeptAsRows: Bool { false }
 
-    /// Whether it has ``merge(_:into:)``.
+    /// Whether the subclass implements ``merge(_:into:)``.
     var merges: Bool { false }
 
     /// Adds the rows of one slot to another. Returns false, and does nothing, if they have unusual values.
     func merge(_ slot: Int32, into target: Int32) -> Bool { false }
 
-    /// The state of these slots will be written soon.
+    /// Hints to the processor's cache that the state of these slots will be needed soon.
     func prefetch(_ slots: UnsafeBufferPointer<Int32>) {}
 
     /// The bytes of ``pass(_:_:)`` for all slots, if they lie in one array.
@@ -261,7 +263,7 @@ final class NumericSumState: AggregateState {
     private var parts = StateArray<Part>()
     /// Parts with other scales than the slot's first part.
     private var others: [Int32: [Part]] = [:]
-    /// For slots that have them, the values that are not narrow.
+    /// The sums of wide numbers, NaN and infinities, for the slots that have such values.
     private var rests: [Int32: NumericRest] = [:]
     private let isAverage: Bool
 
@@ -474,7 +476,8 @@ final class DoubleSumState: AggregateState {
 
     override var merges: Bool { true }
 
-    /// An exact sum is that of a few doubles: its rounded value, that of the rest, and so on.
+    /// An exact sum equals the sum of a few doubles: its rounded value, the rounded remainder, and so on. The merge
+    /// adds these one by one.
     override func merge(_ slot: Int32, into target: Int32) -> Bool {
         var rest: ExactSum = accumulators[Int(slot)].sum
         guard rest.value.isFinite else { return false }

@@ -1,4 +1,5 @@
-/// array_agg, json[b]_agg and json[b]_object_agg. Their results contain the rows of each group in order.
+/// Builds the results of array_agg, json[b]_agg and json[b]_object_agg, which collect all rows of a group into one
+/// value. ``OrderedState`` keeps the rows, and passes them here in order.
 enum CollectionAggregates {
     /// `columns` are the arguments of all groups' rows, one group after another. Group *i* ends at `ends[i]`. Without
     /// rows, the result is NULL.
@@ -46,7 +47,7 @@ enum CollectionAggregates {
         return builder.finish()
     }
 
-    /// Why a group's rows make no object. nil if all keys are right.
+    /// Returns the error for the first invalid object key in these rows, or nil if all keys are valid.
     private static func keyFailure(_ keys: Column, _ rows: Range<Int>) -> RowFailure? {
         do throws(RowFailure) {
             for row in rows { try JSONBBuilding.checkKey(keys, row, null: "field name must not be null") }
@@ -56,8 +57,8 @@ enum CollectionAggregates {
         }
     }
 
-    /// json_agg and json_object_agg. Rows are on lines of their own if json_agg has a second argument. Arrays always
-    /// are.
+    /// Computes json_agg and json_object_agg. json_agg puts each element on a new line if the elements are arrays, or
+    /// if the call has a second argument.
     private static func texts(
         _ call: AggregateCall, _ columns: [Column], _ ends: [Int], _ failures: inout [RowError]
     ) -> Column {
@@ -91,7 +92,7 @@ enum CollectionAggregates {
         return builder.finish()
     }
 
-    /// One array of a further dimension of each group's arrays, which must be of one shape.
+    /// Stacks each group's arrays, which must have the same shape, into one array with one more dimension.
     private static func stacked(_ arrays: Column, _ element: DataType, _ ends: [Int], _ failures: inout [RowError])
         -> Column
     {

@@ -1,3 +1,6 @@
+// The states of the statistical aggregates over doubles: variance, standard deviation, covariance, correlation and
+// regression. They keep exact sums, so a result does not depend on the order of the rows, and a row can be retracted.
+
 /// Exact second moments of doubles, `n Σab − Σa Σb`, as an integer times a power of two.
 private enum Moments {
     static func spread(
@@ -139,7 +142,8 @@ final class RegressionState: AggregateState {
         return builder.finish()
     }
 
-    /// Handles sums with a NaN or an infinity. If one side is constant, it decides as usual.
+    /// Returns the result for sums with a NaN or an infinity. If x or y is constant, the usual rule for constants
+    /// applies.
     private func special(_ sums: Accumulator) -> Double? {
         func isConstant(_ products: ExactProductSum, _ sum: ExactSum) -> Bool {
             sum.special == nil && Moments.spread(products, sum, sum, sums.count).0.isZero
@@ -154,7 +158,7 @@ final class RegressionState: AggregateState {
         }
     }
 
-    /// As PostgreSQL defines each function. NULL if it is not defined.
+    /// Computes the function as PostgreSQL defines it. Returns nil where the result is NULL.
     private func result(_ sums: Accumulator) -> Double? {
         let count = sums.count
         guard count > 0 else { return nil }

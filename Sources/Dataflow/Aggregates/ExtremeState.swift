@@ -1,7 +1,7 @@
 import Glibc
 
-/// min and max. If rows are never removed, it keeps only the best value. Otherwise it keeps an ordered multiset for
-/// each group.
+/// Creates the state of a min or max aggregate. If rows are never removed, the state keeps only the best value of each
+/// group. Otherwise it keeps all values in order, so that the next best is known when the best is retracted.
 enum ExtremeState {
     static func make(isMax: Bool, _ type: DataType, isAppendOnly: Bool) -> AggregateState {
         guard isAppendOnly else { return MultisetExtremeState(isMax: isMax, type: type) }

@@ -1,4 +1,7 @@
-/// bool_and and bool_or. They count true and other rows.
+// The states of the logical aggregates: bool_and, bool_or, bit_and, bit_or and bit_xor. They keep counts instead of a
+// running result, because AND and OR cannot be undone when a row is retracted.
+
+/// The state of bool_and and bool_or, which counts the true and the false rows of each group.
 final class BooleanState: AggregateState {
     private struct Counts: BitwiseCopyable {
         var isTrue: Int64 = 0

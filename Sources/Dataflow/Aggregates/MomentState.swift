@@ -1,5 +1,6 @@
-/// Variances and standard deviations of integers and numerics. For each scale, there are exact sums of the values and
-/// of their squares.
+/// The running state of variances and standard deviations of integers and numerics. For each group and each decimal
+/// scale, it keeps exact sums of the values and of their squares, so that rows can be retracted without rounding
+/// errors.
 final class MomentState: AggregateState {
     /// The sums of one scale, as integers in two's complement. The least significant word comes first.
     private struct Part: BitwiseCopyable {
@@ -97,7 +98,7 @@ final class MomentState: AggregateState {
     private var parts = StateArray<Part>()
     /// Parts with other scales than the slot's first part.
     private var others: [Int32: [Part]] = [:]
-    /// For slots that have them, the values that are not narrow.
+    /// The sums of wide numbers, NaN and infinities, for the slots that have such values.
     private var rests: [Int32: NumericRest] = [:]
     private let function: AggregateCall.Function
 

@@ -1,5 +1,6 @@
-/// min and max of numerics that are never removed. Wide numbers are kept separately, as arrays of one element whose
-/// bytes hold the whole number.
+/// The state of min or max over numerics that are never retracted. Most numerics are *narrow*: they fit into a
+/// fixed-size ``Decimal``. *Wide* numerics do not fit, so a second state keeps them, each as an array of one element
+/// whose bytes hold the whole number. The result is the better value of the two states.
 final class NumericExtremeState: AggregateState {
     private let narrow: AggregateState
     private var wide: AggregateState?

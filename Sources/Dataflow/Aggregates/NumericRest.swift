@@ -1,5 +1,5 @@
-/// The part of a sum of `numeric` values that is not narrow (see ``Decimal``): a sum of the wide numbers for each
-/// scale, and counts of NaN and the infinities.
+/// Sums up the `numeric` values that do not fit into the fixed-size accumulators of sum, avg and variance. It has a sum
+/// of the wide numbers (see ``Decimal``) for each scale, and counts of NaN and the infinities.
 struct NumericRest {
     private struct Part {
         var count: Int64 = 0

@@ -1,5 +1,5 @@
-/// Aggregates whose result depends on the order of the rows, or on all rows together. They keep an ordered multiset for
-/// each group.
+/// The state of aggregates that need all rows of a group, such as string_agg, array_agg, mode and percentiles. It keeps
+/// each group's rows in an ordered multiset, and computes the result from them.
 ///
 /// Rows are ordered by the sort keys, and then by the arguments. Rows that are equal in all of these are
 /// interchangeable. With DISTINCT, rows with equal arguments count once, with the smallest encoding.
@@ -77,7 +77,7 @@ final class OrderedState: RowsState {
         }
     }
 
-    /// About the size of results that have all rows of their groups.
+    /// Estimates the size of results that contain all rows of their groups.
     private func bytes(of slots: UnsafeBufferPointer<Int32>) -> Int {
         var sum: Double = 0
         for slot in slots {
@@ -212,7 +212,7 @@ final class OrderedState: RowsState {
         return call.type == values.type ? values : arrays(slots, values)
     }
 
-    /// nil if an interval in the computation is out of range.
+    /// Interpolates between two values. Returns nil if an interval in the computation is out of range.
     private static func between(_ low: Datum, _ high: Datum, _ share: Double) -> Datum? {
         switch (low, high) {
         case (.double(let a), .double(let b)): return .double(a == b ? a : a + (b - a) * share)

@@ -30,7 +30,8 @@ class RowsState: AggregateState {
     override var isKeptAsRows: Bool { true }
     override var byteCount: Int { ordered.byteCount }
 
-    /// Passes on rows that make these slots' states, in batches, with the place of each one's slot.
+    /// Passes the rows of these slots to `body` in batches. For each row, `body` also gets the index of its slot in
+    /// `slots`.
     final func rows(_ slots: UnsafeBufferPointer<Int32>, _ body: (UnsafeBufferPointer<Int32>, Delta) -> Void) {
         var places: [Int32] = []
         ordered.store.batches { add in

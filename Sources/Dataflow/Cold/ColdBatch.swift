@@ -1,9 +1,12 @@
+// The in-memory form of rows that are on their way to or from a `ColdStore`, which keeps state on disk ("cold" state).
+// A `ColdEntry` is one encoded row, and a `ColdBatch` owns many entries and sorts them for writing.
+
 internal import Glibc
 
 /// One row of cold state. The hash stands for its key: keys with the same hash are read and written together.
 struct ColdEntry: BitwiseCopyable {
     var hash: UInt64
-    /// See ``ColdCodec``. There are none if the entry only says that its key is gone.
+    /// The row as ``ColdCodec`` encodes it. A tombstone, which only says that its key is gone, has no bytes.
     var bytes: UnsafeRawPointer?
     var weight: Int64 = 0
     var length: UInt32 = 0
@@ -24,7 +27,7 @@ struct ColdBatch {
     var entries: [ColdEntry] = []
     private(set) var byteCount: Int = 0
     private var blocks: [ColumnBuffer] = []
-    /// What is left of the last block.
+    /// The unused space in the last block.
     private var free: UnsafeMutableRawBufferPointer = UnsafeMutableRawBufferPointer(start: nil, count: 0)
 
     /// Adds an entry, and returns the place for its bytes.
@@ -52,7 +55,7 @@ struct ColdBatch {
         if let bytes: UnsafeRawPointer = entry.bytes { place.copyMemory(from: bytes, byteCount: Int(entry.length)) }
     }
 
-    /// Some of the entries, only to be read.
+    /// Returns the entries whose hashes `isKept` accepts. The result shares this batch's memory, and must only be read.
     func kept(_ isKept: (UInt64) -> Bool) -> ColdBatch {
         var part: ColdBatch = ColdBatch()
         (part.entries, part.blocks) = (entries.filter { isKept($0.hash) }, blocks)
@@ -67,7 +70,8 @@ struct ColdBatch {
         return keys
     }
 
-    /// Sorts by hash. If it `addsUp`, equal rows become one, or none. Otherwise a key's rows keep their order.
+    /// Sorts the entries by hash. With `addsUp`, equal rows become one entry with the sum of their weights, which is
+    /// dropped if the sum is 0. Otherwise a key's rows keep their order.
     mutating func sort(addsUp: Bool) {
         guard entries.count > 1 else { return }
         @inline(__always) func isBefore(_ a: ColdEntry, _ b: ColdEntry) -> Bool {
@@ -94,7 +98,8 @@ struct ColdBatch {
         if addsUp { addUp() }
     }
 
-    /// Hashes are even, so a pass by their first bits leaves little to sort. Returns where each bucket ends.
+    /// Distributes the entries into buckets by the first bits of their hashes. Hashes are evenly spread, so little is
+    /// left to sort. Returns where each bucket ends.
     private mutating func spread() -> [Int32] {
         var (low, high): (UInt64, UInt64) = (.max, 0)
         for entry in entries { (low, high) = (min(low, entry.hash), max(high, entry.hash)) }
@@ -114,7 +119,7 @@ struct ColdBatch {
         return places
     }
 
-    /// Afterwards, only the first entry of a key resets it.
+    /// Combines equal neighbouring rows. Afterwards, only the first entry of a key can have `resets` set.
     private mutating func addUp() {
         var (kept, next): (Int, Int) = (0, 0)
         entries.withUnsafeMutableBufferPointer { all in

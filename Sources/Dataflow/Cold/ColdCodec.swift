@@ -1,13 +1,15 @@
-/// Encodes rows as the entries of a ``ColdStore``, and decodes them. This encoding is part of the snapshot format.
+/// Encodes rows as bytes for a ``ColdStore``, which keeps state on disk, and decodes them. This encoding is part of the
+/// snapshot format.
 ///
-/// An entry's first byte is twice the number of its ``StateTable``'s list. Then follows the row as an exact
-/// ``KeyEncoder`` has it. If the row has a wide number, the first byte is odd, and all its numerics are boxed.
+/// A ``StateTable`` may have several kinds of rows, its numbered *lists*. An entry's first byte is twice the number of
+/// the row's list. The row follows, as an exact ``KeyEncoder`` encodes it. If the row has a wide number, the first byte
+/// is odd, and all its numerics are boxed.
 struct ColdCodec: Sendable {
     /// The columns of each list that has had rows.
     var shapes: [Int: [DataType]] = [:]
 
-    /// Only of a table whose columns have changed: how the rows of each earlier list get the present columns. Its new rows go into
-    /// the list behind these, and all rows count as those of the first list.
+    /// For a table whose columns have changed, this says how to convert the rows of each earlier list to the present
+    /// columns. New rows go into the list after the earlier lists. Decoding reports all rows as rows of list 0.
     var earlier: [ColumnOrigins] = []
 
     static let listsMax: Int = 128
@@ -22,7 +24,7 @@ struct ColdCodec: Sendable {
         earlier = earlier.map { $0.followed(by: origins) } + (hasRows ? [origins] : [])
     }
 
-    /// Whether the entries of both can lie in one store.
+    /// Whether the entries of both codecs can lie in one store.
     func canJoin(_ other: ColdCodec) -> Bool {
         shapes.isEmpty || other.shapes.isEmpty
             || earlier == other.earlier && earlier.indices.allSatisfy { shapes[$0] == other.shapes[$0] }
@@ -33,13 +35,13 @@ struct ColdCodec: Sendable {
         shapes.merge(other.shapes) { own, _ in own }
     }
 
-    /// The same hashes by which an exchange places rows.
+    /// Hashes the keys in the same way as an exchange does when it assigns rows to workers.
     static func hashes(_ columns: [Column], count: Int) -> [UInt64] {
         let keys: EncodedKeys = KeyEncoder(types: columns.map(\.type), equality: .sql).encode(columns, count: count)
         return withExtendedLifetime(keys) { Array(UnsafeBufferPointer(start: keys.hashes, count: count)) }
     }
 
-    /// Ascending, and each once.
+    /// Returns the distinct hashes in ascending order.
     static func keys(_ hashes: [UInt64]) -> [UInt64] {
         var last: UInt64?
         return hashes.sorted().filter { exchange(&last, with: $0) != $0 }

@@ -1,14 +1,16 @@
 internal import Glibc
 internal import Synchronization
 
-/// The folder of a node's cold state, with its budgets and counters. See docs/decisions/0015-state-on-disk.md.
+/// Manages the folder in which a node keeps *cold* state, the state that has outgrown memory. All ``ColdStore``s of the
+/// node share this object, which has their budgets of memory and disk, and their counters. See
+/// docs/decisions/0015-state-on-disk.md.
 package final class ColdDisk: Sendable {
     /// What was done since the process began.
     package struct Counters: Sendable {
-        /// Reads for single keys. Neighbouring blocks take one.
+        /// The number of reads for single keys. Neighbouring blocks count as one read.
         package var reads: Int = 0
         package var writtenBytes: Int = 0
-        /// The part of those that compactions have written.
+        /// The part of `writtenBytes` that compactions have written.
         package var compactedBytes: Int = 0
         /// The compactions that run now.
         package var compactions: Int = 0
@@ -30,9 +32,9 @@ package final class ColdDisk: Sendable {
     private let diskMax: Int
     /// About how much memory is left for the kernel's cache.
     private let cacheBytes: Int
-    /// The last process met a damaged file, so a start reads all files whole.
+    /// Whether the previous process met a damaged file. If so, a start reads all files completely.
     package let isSuspect: Bool
-    /// A file cannot be read, so no row can be trusted any more.
+    /// Called when a file cannot be read. It does not return, because no row can be trusted any more.
     let fail: @Sendable (StateError) -> Never
     private let whenFull: @Sendable (String) -> Void
     private let state: Mutex<Counters> = Mutex(Counters())
@@ -67,7 +69,7 @@ package final class ColdDisk: Sendable {
 
     func count(_ change: (inout Counters) -> Void) { state.withLock { change(&$0) } }
 
-    /// The new rows that one store may keep in memory.
+    /// The bytes of new rows that one store may keep in memory.
     var bufferBytes: Int { min(max(memoryMax / 3 / max(counters.stores, 8), 16 << 10), 32 << 20) }
 
     /// The memory of one operator's ``HotKeys``.
@@ -76,18 +78,19 @@ package final class ColdDisk: Sendable {
     /// The rows that an operator takes at a time.
     var batchRows: Int { min(max(memoryMax / 4096, 7), Delta.rowsMax) }
 
-    /// Smaller tables stay in memory.
+    /// Tables smaller than this stay in memory.
     package var tableBytesMin: Int { min(memoryMax / 16, 2 << 20) }
 
-    /// - Throws: if so many more bytes would exceed the budget.
+    /// - Throws: if `bytes` more would exceed the disk's budget, or fail ``checkSpace(for:)``.
     func checkRoom(for bytes: Int) throws(StateError) {
         guard counters.bytes + StateDisk.shared.bytes + bytes > diskMax else { return try checkSpace(for: bytes) }
         throw StateError("it would exceed the \(diskMax >> 20) MB of --state-disk")
     }
 
-    /// A compaction needs only this, or a full budget could never be freed.
+    /// Checks the free space of the file system, but not the budget. A compaction needs only this check, because a full
+    /// budget could otherwise never be freed.
     ///
-    /// - Throws: if so many more bytes would leave too little for the log.
+    /// - Throws: if `bytes` more would leave too little space for the log.
     func checkSpace(for bytes: Int) throws(StateError) {
         var space: statvfs = statvfs()
         guard statvfs(folder, &space) == 0 else { throw StateError(number: errno) }
@@ -99,7 +102,8 @@ package final class ColdDisk: Sendable {
 
     private struct Opened { weak var run: ColdRun? }
 
-    /// Workers and replays that read the same file of a snapshot share it.
+    /// Returns the run in the file at `path`, and opens it if needed. Workers and replays that read the same file of a
+    /// snapshot share one run.
     package func run<Failure>(at path: String, open: () throws(Failure) -> ColdRun) throws(Failure) -> ColdRun {
         if let known: ColdRun = opened.withLock({ $0[path]?.run }) { return known }
         return share(try open(), at: path)
@@ -115,7 +119,8 @@ package final class ColdDisk: Sendable {
         }
     }
 
-    /// A file was written. A small one may fit where others do not, so that alone does not end a problem.
+    /// Notes that a file was written. A small file may fit where others do not, so a problem ends only if there is room
+    /// to spare.
     func noteWrite() {
         do throws(StateError) {
             try checkRoom(for: counters.problem == nil ? 0 : min(diskMax / 4, 64 << 20))
@@ -134,7 +139,7 @@ package final class ColdDisk: Sendable {
         if let problem, problem != before { whenFull(problem) }
     }
 
-    /// A file without a name, so that it goes with the process.
+    /// Creates a file without a name, so that the file disappears when the process ends.
     func makeFile() throws(StateError) -> Int32 {
         // Only such a file can get a name later. Others must be copied into a snapshot.
         let linkable: Int32 = open(folder, Self.temporary | O_RDWR | O_CLOEXEC, 0o600)

@@ -1,9 +1,10 @@
 internal import Glibc
 internal import Synchronization
 
-/// Keeps the files of one ``ColdStore``, and compacts them on background threads.
+/// Keeps the files of one ``ColdStore``, the on-disk store for state that exceeds memory. It merges ("compacts") the
+/// files on background threads, so that a read has few files to search and deleted rows free their space.
 final class ColdFiles: Sendable {
-    /// Makes one file of some neighbouring ones.
+    /// A job that merges some neighbouring files into one.
     final class Compaction: Sendable {
         fileprivate let isCancelled: Atomic<Bool> = Atomic(false)
         /// The result of the job, or nil while it runs.
@@ -63,7 +64,8 @@ final class ColdFiles: Sendable {
         return count >= fanIn ? count : parts.count >= waitingMax ? parts.count / 2 : 0
     }
 
-    /// All are merged once the newer ones may have replaced most rows. So the disk has less than twice the state.
+    /// Returns how many of the newest runs to merge. All runs are merged once the newer runs may have replaced most
+    /// rows, so the files take less than twice the size of the state.
     private static func due(_ parts: [ColdPart], from first: Int) -> Int {
         guard first == 0 else { return alike(parts[first...]) }
         let repeated: (bytes: Int, keys: Int) = parts.repeated
@@ -89,7 +91,7 @@ final class ColdFiles: Sendable {
         if let work { if hasThread { SecondThread.detach(work) } else { work() } }
     }
 
-    /// Writes all files anew. Nothing is left then of rows that have gone.
+    /// Rewrites all files in the background, so that no trace of deleted rows remains.
     func rewrite() -> Compaction {
         let job: Compaction = Compaction()
         let work: @Sendable () -> Void = state.withLock { state in

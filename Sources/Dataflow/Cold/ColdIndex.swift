@@ -1,10 +1,12 @@
-/// An index of rows on disk: a copy of them in a store whose hashes sort like the index's first column.
+/// A secondary index for queries of a view or table whose rows are on disk. The index is a copy of the rows in a second
+/// ``ColdStore``, where the sort value of the index's first column takes the place of the key's hash.
 ///
-/// Numbers and times keep their order that way. Other values have their hashes, so only equal ones are found.
+/// Numbers and times keep their order that way. Other values are hashed, so the index finds them only by equality.
 final class ColdIndex {
     let store: ColdStore
     private let key: SortKey
-    /// The rows that were there before it, and the hash from which on it lacks them. nil once it has all.
+    /// The rows that existed before the index, and the first hash that it has not copied yet. nil once the index is
+    /// complete.
     private(set) var missing: (rows: ColdVersion, from: UInt64)?
 
     init(_ key: SortKey, of rows: ColdVersion, on disk: ColdDisk) {
@@ -13,7 +15,7 @@ final class ColdIndex {
 
     func add(_ rows: Delta) { store.add(rows, hashes: places(rows.columns[key.column])) }
 
-    /// Takes one more batch of the missing rows.
+    /// Copies one more batch of the missing rows into the index.
     func build() {
         guard let (rows, from) = missing.take() else { return }
         do throws(StateError) {
@@ -35,7 +37,8 @@ final class ColdIndex {
         value.isNaN ? .max : value < 0 ? ~value.bitPattern : value.bitPattern | 1 << 63
     }
 
-    /// A row that comes later in the index never has a lower one.
+    /// Maps each value to the number by which the store sorts it. For ordered types, a later value never gets a lower
+    /// number.
     private func places(_ column: Column) -> [UInt64] {
         func each<Value: FixedWidthValue>(_ place: (Value) -> UInt64) -> [UInt64] {
             let (null, flip): (UInt64, UInt64) = (key.nullsFirst ? 0 : .max, key.descending ? .max : 0)
@@ -54,7 +57,8 @@ final class ColdIndex {
         }
     }
 
-    /// As ``IndexScan/slots(of:for:first:most:)``. It may give other rows too, and fewer than `count` unless it `isAll`.
+    /// Finds rows as ``IndexScan/slots(of:for:first:most:)`` does. The result may contain other rows too. Unless
+    /// `isAll` is true, it may have fewer than `count` rows although more exist.
     func rows(_ scan: IndexScan, first count: Int, of version: ColdVersion, type: DataType, needed: Set<Int>?)
         -> (found: [Delta], isAll: Bool)?
     {
@@ -82,7 +86,7 @@ final class ColdIndex {
         return room < 0 ? nil : (found, isAll)
     }
 
-    /// The first or last part of a range, of which no run has more than about so many blocks.
+    /// Returns the first or last part of a range, in which no run has more than about `blocks` blocks.
     private static func start(of range: ClosedRange<UInt64>, blocks: Int, _ isReversed: Bool, _ version: ColdVersion)
         -> ClosedRange<UInt64>
     {

@@ -1,7 +1,7 @@
 /// Keeps the state of each key of a ``KeyedProcessor`` on disk. A second store lists the keys that have a timer, in the
 /// order of the timers.
 final class ColdKeyStates {
-    /// Has the rows of the CPU's second table, whose last column is the time of the timer.
+    /// The rows of the ``ProcessOperator``'s second table, whose last column is the time of the key's timer.
     let store: ColdStore
     /// The store of timers. It is built when it is first needed, because a snapshot has only the states.
     private var timers: ColdStore? { store.copies.first }

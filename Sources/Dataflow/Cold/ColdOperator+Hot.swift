@@ -1,6 +1,9 @@
-/// Leads the rows of frequent keys to ``HotKeys``.
+// A `ColdOperator` keeps its state on disk, but holds its most frequent ("hot") keys in memory, in `HotKeys`. This file
+// routes the rows of those keys to memory, and loads keys that have become frequent.
+
 extension ColdOperator {
-    /// Insertions need not wait for the barrier. Returns the other rows, with the hashes of their keys.
+    /// Processes insertions for hot keys at once, because they need not wait for the end of the epoch. Returns the
+    /// other rows, with the hashes of their keys.
     func passHot(_ rows: Delta, _ hashes: [UInt64], _ emit: (Delta) -> Void) -> (Delta, [UInt64]) {
         guard let hot, let operation: Operator = hot.operation, rows.weights == nil, !hot.isOverfull else {
             return (rows, hashes)

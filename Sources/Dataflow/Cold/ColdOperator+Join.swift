@@ -1,7 +1,10 @@
-/// A join needs only the other side's rows of a key. Its own are added to their store unread, retractions too: a
-/// row's count of partners follows from the other side, so both have the same.
+// Runs a join whose state is on disk. For a new row, the join reads only the other side's rows of that key. Insertions
+// and retractions are added to their own side's store without a read. That works because a row's count of partners
+// follows from the other side, so a retraction has the same count as the stored row and cancels it.
+
 extension ColdOperator {
-    /// Returns the bytes of state that it has read for keys with few rows.
+    /// Joins a batch with the other side's stored rows. Returns the bytes of state that were read for keys with few
+    /// rows.
     func join(_ input: Input, _ kind: OperatorKind.Join.Kind, _ emit: (Delta) -> Void) -> Int {
         let (own, other): (Int, Int) = (input.port, 1 - input.port)
         let isTallied: [Bool] = [kind.tracksLeft, kind.tracksRight]
@@ -36,7 +39,8 @@ extension ColdOperator {
         return found.byteCount
     }
 
-    /// A join that looks up its left rows has nothing but the counts of its right side, so it must read these.
+    /// Processes right rows for a join that looks up its left rows in a table. Such a join stores only the counts of
+    /// its right side, so it must read and replace these counts.
     private func count(_ input: Input, _ emit: (Delta) -> Void) -> Int {
         let operation: Operator = shape.make()
         operation.lookup = lookup

@@ -10,7 +10,8 @@ final class ColdOperator: Operator {
     let shape: ColdShape
     let disk: ColdDisk
     private(set) var stores: [ColdStore]
-    /// For each port. Within a key, insertions come first: so the rows up to any point would be a valid epoch.
+    /// The rows of this epoch, queued by input port. Within a key, insertions come first, so that the rows up to any
+    /// point would be a valid epoch.
     private var waiting: [Int: ColdStore] = [:]
     private var large: LargeKeys?
     /// For an aggregate, the large keys that have taken rows but have not emitted their results yet. The results may be
@@ -22,7 +23,8 @@ final class ColdOperator: Operator {
     weak var reader: TableRows?
     /// The number of rows in a batch, chosen so that their state takes about ``ColdVersion/batchBytes``.
     private var batchRows: Int = 256
-    /// Where the search for expired state goes on, the rows that have come since its last step, and those stored then.
+    /// The progress of the search for expired state: the next hash to visit, the number of rows that have arrived since
+    /// the last step, and the number of rows that were stored at that step.
     private var sweep: (next: UInt64, rows: Int, stored: Int) = (0, 0, .max)
     private var watermarks: [RelationID: Int64] = [:]
     /// Rows that come before all others of the next epoch.
@@ -61,7 +63,7 @@ final class ColdOperator: Operator {
         stores = [store]
     }
 
-    /// From now on, a row that is added with a negative weight cancels the stored one.
+    /// Converts rows that were stored with earlier columns, so that a retraction cancels the stored row from now on.
     func storeWithPresentColumns() { stores = stores.map { $0.withPresentColumns() } }
 
     // MARK: Epochs
@@ -148,7 +150,8 @@ final class ColdOperator: Operator {
         func kept(_ isKept: (UInt64) -> Bool) -> Input { Input(batch: batch.kept(isKept), codec: codec, port: port) }
     }
 
-    /// Returns the bytes of state that it has read for keys with few rows.
+    /// Loads the state of a batch's keys, processes the batch, and writes the state back. Returns the bytes that were
+    /// read.
     private func take(_ input: Input, _ emit: (Delta) -> Void) -> Int {
         guard !input.batch.entries.isEmpty else { return 0 }
         let (keys, operation): ([UInt64], Operator) = (input.batch.keys, shape.make())
@@ -172,7 +175,7 @@ final class ColdOperator: Operator {
     /// Whether keys with many rows go to ``LargeKeys``.
     private var keepsLargeKeys: Bool { shape.hasJournals && lookup == nil }
 
-    /// Runs the rows of keys that have many. Returns the others.
+    /// Processes the rows whose keys have many stored rows. Returns the other rows.
     private func takeLarge(_ all: Input, _ emit: (Delta) -> Void) -> Input {
         guard keepsLargeKeys, !all.batch.entries.isEmpty else { return all }
         var input: Input = all
@@ -215,7 +218,8 @@ final class ColdOperator: Operator {
         return own
     }
 
-    /// What came of these rows has been told.
+    /// Loads stored rows into an operator. Their output is discarded, because it was emitted when the rows first
+    /// arrived.
     func load(_ rows: ColdBatch, _ table: Int, into operation: Operator) {
         guard !rows.entries.isEmpty else { return }
         let target: StateTable = operation.tables[table]
@@ -225,7 +229,7 @@ final class ColdOperator: Operator {
         DecimalScratch.scoped { operation.flush { _ in } }
     }
 
-    /// Runs an epoch of its own.
+    /// Passes a batch through `operation` as if the batch were a whole epoch.
     func run(_ operation: Operator, _ input: Input, flushes: Bool = true, _ emit: (Delta) -> Void) {
         asPart(operation) {
             input.codec.decode(input.batch, keepsOrder: shape.isUpsert) {
@@ -235,7 +239,7 @@ final class ColdOperator: Operator {
         }
     }
 
-    /// Meanwhile, the other operator's errors count as this one's.
+    /// Runs `body`. Meanwhile, the errors of `operation` count as errors of this operator.
     func asPart(_ operation: Operator, _ body: () -> Void) {
         (operation.stop, operation.errors) = (stop, errors)
         body()
@@ -288,7 +292,8 @@ final class ColdOperator: Operator {
         versions = []
     }
 
-    /// Drops what has expired in the next range of keys. It looks at twice as many rows as have come or were stored.
+    /// Drops expired state in the next range of keys. The range has about twice as many rows as have arrived or were
+    /// newly stored since the last step.
     private func expire() {
         guard shape.expires, sweep.rows >= disk.batchRows, stop?.isSet != true else { return }
         func drop(_ operation: Operator) {
@@ -355,7 +360,7 @@ final class ColdOperator: Operator {
         }
     }
 
-    /// A move has changed the stores.
+    /// Drops the cache of large keys. Call it after a move of vnodes has changed the stores.
     func forgetLargeKeys() { large = nil }
 
     override var stateEntries: Int { stores.reduce(hot?.operation?.stateEntries ?? 0) { $0 + $1.rowCount } }
@@ -367,7 +372,7 @@ final class ColdOperator: Operator {
 }
 
 extension StateTable {
-    /// One whose rows are all in a store. What it reads is added to them.
+    /// Creates a table whose rows are all in `store`. Rows that the table reads are added to the store.
     init(_ store: ColdStore, key: [Int], types: [DataType]) {
         self.init(
             keys: nil, key: key, types: types, write: { store.version.forEachList(on: store.disk, $1) },

@@ -1,10 +1,11 @@
-/// Lets queries read a view or a table whose rows are on disk, in a ``ColdStore``. Where other ``ShardRows`` have
-/// slots, this type has ranges of hashes.
+/// Lets queries read a view or a table whose rows are on disk, in a ``ColdStore``, as of any recent epoch. Queries scan
+/// ``ShardRows`` by ranges of row numbers ("slots"). Rows on disk have no numbers, so here a slot is a range of key
+/// hashes.
 package final class ColdRows {
     let store: ColdStore
     private let types: [DataType]
     private var history: [Change] = []
-    /// There are two to the power of this many slots. It grows with the rows, so that a slot has about one.
+    /// The binary logarithm of the number of slots. It grows with the rows, so that a slot has about one row.
     private(set) var slotBits: Int = 8
     /// The total size of ``Change/rows`` over the whole history.
     private var historyBytes: Int = 0
@@ -62,7 +63,7 @@ package final class ColdRows {
         history.append(Change(epoch: epoch, before: store.version, indexes: complete))
     }
 
-    /// This is a part of that change.
+    /// Records rows of the change that ``willChange(in:)`` has begun, in the history and in the indexes.
     func note(_ rows: Delta) {
         for index in indexes.values { index.add(rows) }
         let last: Int = history.count - 1
@@ -83,7 +84,8 @@ package final class ColdRows {
         history.removeFirst(count)
     }
 
-    /// As if all vnodes were as full as the fullest, because a range of slots may lie in that one.
+    /// Estimates the rows' size as if all vnodes were as full as the fullest, because a range of slots may lie in that
+    /// vnode.
     var rowBytes: Int {
         (store.diskBytes + store.memoryBytes) / max(store.rowCount, 1) * store.vnodeRowsMax * VNode.count
     }
@@ -106,7 +108,7 @@ package final class ColdRows {
         return Int32(wanted.vnodes.lowerBound * slotsPerVNode)..<Int32(wanted.vnodes.upperBound * slotsPerVNode)
     }
 
-    /// Many rows count against the budget of backlogs.
+    /// Reads the rows of a range of slots. A large result counts against the budget of backlogs.
     func rows(asOf epoch: Int64, slots: Range<Int32>, needed: Set<Int>?) -> [Delta] {
         let (slots, shift): (Range<Int32>, Int) = (slots.clamped(to: 0..<1 << Int32(slotBits)), 64 - slotBits)
         guard !slots.isEmpty else { return [] }
@@ -127,7 +129,8 @@ package final class ColdRows {
     /// Drops the indexes that serve none of these orders.
     package func keep(indexes orders: [[SortKey]]) { indexes = indexes.filter { orders.map(\.first).contains($0.key) } }
 
-    /// Whether the index with this order is complete. If not, it gets more rows, which takes a few milliseconds.
+    /// Returns whether the index with this order is complete. If not, the call adds more rows to the index, which takes
+    /// a few milliseconds.
     package func build(index keys: [SortKey]) -> Bool {
         guard keys[0].words == nil else { return true }
         guard let index: ColdIndex = indexes[keys[0]] else {

@@ -1,14 +1,17 @@
+// A *run* is an immutable file of rows, sorted by the hashes of their keys, like an SSTable. A `ColdStore` keeps state
+// that exceeds memory in several runs. This file defines the format of a run, and the cursor that reads it.
+
 internal import CXXHash
 internal import Glibc
 internal import Synchronization
 
-/// Fills the file of a ``ColdRun`` while it is read already.
+/// Fills the file of a ``ColdRun`` in the background, while the run is already being read.
 package protocol ColdSource: Sendable {
     /// Whether the file has all its bytes.
     var isComplete: Bool { get }
     /// Hints that these bytes will be read soon.
     func prefetch(_ bytes: Range<Int>)
-    /// Returns once the file has them.
+    /// Returns once the file has these bytes.
     func wait(for bytes: Range<Int>) throws(StateError)
 }
 
@@ -29,10 +32,10 @@ package final class ColdRun: Sendable {
         case mapped(StateFiles.Mapping)
     }
 
-    /// What is kept in memory.
+    /// The part of a run that stays in memory: the first hash and page of each block, and the filter of keys.
     struct Index {
         var firsts: [UInt64] = []
-        /// A finished run has none if each block is one page.
+        /// The first page of each block, and the end. In a finished run, the list is empty if each block is one page.
         var pages: [UInt32] = [0]
         var filter: KeyFilter
         var keys: Int = 0
@@ -41,7 +44,7 @@ package final class ColdRun: Sendable {
 
         var byteCount: Int { firsts.count * 8 + pages.count * 4 + filter.lines.count * 32 }
 
-        /// Passes on all that follows the blocks, up to the checksum. Returns that.
+        /// Passes the bytes between the blocks and the footer's checksum to `put`. Returns their checksum.
         func write(_ put: (UnsafeRawBufferPointer) throws(StateError) -> Void) throws(StateError) -> UInt64 {
             var sum: UInt64 = 0
             func pass<Element>(_ array: [Element]) throws(StateError) {
@@ -125,13 +128,13 @@ package final class ColdRun: Sendable {
         self.init(.file(own), index, size: size, on: disk, source: source)
     }
 
-    /// The disk has lost some of a worker's file.
+    /// Reports that the run cannot be read, and does not return.
     package func fail(_ error: StateError) -> Never {
         guard let disk else { preconditionFailure("a file of cold state fails: \(error)") }
         disk.fail(error)
     }
 
-    /// Tells it from all others.
+    /// A random number that distinguishes this run from all others.
     package var id: UInt64 { index.id }
 
     /// The run's name among the files of snapshots, once it has one.
@@ -233,7 +236,7 @@ struct ColdCursor {
     private(set) var entry: ColdEntry = ColdEntry(hash: 0)
     private(set) var isDone: Bool = true
     private let run: Unmanaged<ColdRun>
-    /// The blocks that it has not come to, and those that lie at `loadedStart`.
+    /// The blocks that the cursor has not entered yet, and the blocks that are in memory at `loadedStart`.
     private var (left, loaded): (Range<Int>, Range<Int>) = (0..<0, 0..<0)
     private var loadedStart: UnsafeMutableRawPointer?
     private var rest: UnsafeRawBufferPointer = UnsafeRawBufferPointer(start: nil, count: 0)

@@ -68,7 +68,7 @@ final class ColdRunWriter {
         used &+= head &+ length
     }
 
-    /// A block has room for eight entries like its first, so that little of it stays empty.
+    /// Begins a block with room for eight entries of the first entry's size, so that little of the block stays empty.
     private func beginBlock(_ hash: UInt64, bytes: Int) throws(StateError) {
         endBlock()
         if used >= Self.writeBytes { try drain() }
@@ -113,7 +113,7 @@ final class ColdRunWriter {
         written += done
     }
 
-    /// nil if no entry came.
+    /// Completes the run and returns it. Returns nil if no entry was added.
     func finish() throws(StateError) -> ColdRun? {
         guard index.keys > 0 else { return nil }
         endBlock()

@@ -1,11 +1,15 @@
+// Merges and searches the runs of a `ColdStore`, the log-structured merge tree that keeps state on disk. A *run* is an
+// immutable file of rows, sorted by the hashes of their keys. A key's rows may be spread over several runs, so scans,
+// compactions and look-ups must all combine them. An entry that *resets* its key hides the key's entries in older runs.
+
 /// One store's share of a ``ColdRun``. If the run was written by a worker with other vnodes, only the entries of some
 /// vnodes belong to the store.
 struct ColdPart: Sendable {
     let run: ColdRun
-    /// If the run came from a worker with other vnodes: those that count.
+    /// For each vnode, whether its entries belong to the store. nil if all entries do.
     var vnodes: [Bool]?
 
-    /// About so much of the run counts.
+    /// An estimate of the bytes of the run that belong to the store.
     var ownBytes: Int {
         guard let vnodes, let first: UInt64 = run.index.firsts.first else { return run.size }
         let span: ArraySlice<Bool> = vnodes[VNode.of(hash: first)...VNode.of(hash: max(first, run.index.last))]
@@ -16,12 +20,13 @@ struct ColdPart: Sendable {
     func covers(_ hash: UInt64, shift: UInt64) -> Bool { vnodes?[VNode.of(hash: hash, shift: shift)] ?? true }
 }
 
-/// How runs are read together. The oldest comes first, and each adds to those before it.
+/// The runs are listed from the oldest to the newest. Each run holds changes to the runs before it.
 extension [ColdPart] {
     var byteCount: Int { reduce(0) { $0 + $1.run.size } }
     var keyCount: Int { reduce(0) { $0 + $1.run.index.keys } }
 
-    /// About how many bytes and keys the runs have for keys that an older run has too. The first keys of their blocks are the sample.
+    /// Estimates how many bytes and keys belong to keys that also occur in an older run. The estimate samples the first
+    /// keys of the blocks.
     var repeated: (bytes: Int, keys: Int) {
         var total: (bytes: Int, keys: Int) = (0, 0)
         for (place, part) in enumerated().dropFirst() {
@@ -34,8 +39,8 @@ extension [ColdPart] {
         return total
     }
 
-    /// Passes on what one run in place of all would have, until `body` returns false. For `addsUp`, see
-    /// ``ColdBatch/sort(addsUp:)``.
+    /// Merges the runs, and passes the entries to `body` in order until it returns false. With `addsUp`, equal rows
+    /// become one entry with the sum of their weights.
     @inline(__always)
     func merge(_ range: ClosedRange<UInt64> = 0 ... .max, addsUp: Bool, _ body: (ColdEntry) -> Bool) throws(StateError)
     {
@@ -93,9 +98,9 @@ extension [ColdPart] {
         }
     }
 
-    /// One run in place of all. If they `areAll` that there is, nothing is left of keys that have gone.
+    /// Merges the runs into one new run. If `areAll` says that the store has no older runs, tombstones are dropped.
     ///
-    /// - Throws: if it cannot be written.
+    /// - Throws: if the new run cannot be written.
     func merged(into writer: ColdRunWriter, addsUp: Bool, areAll: Bool, on disk: ColdDisk) throws(StateError)
         -> [ColdPart]
     {
@@ -159,7 +164,7 @@ extension [ColdPart] {
 }
 
 extension ColdRun {
-    /// The blocks that have these keys. Neighbours are joined.
+    /// Finds the blocks that may have these keys. Neighbouring blocks are combined into one read.
     fileprivate func segments(of keys: [UInt64]) -> [(blocks: Range<Int>, keys: Range<Int>)] {
         var found: [(blocks: Range<Int>, keys: Range<Int>)] = []
         for (place, hash) in keys.enumerated() {

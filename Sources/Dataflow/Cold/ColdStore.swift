@@ -22,9 +22,10 @@ package final class ColdStore {
     private var open: ColdBatch = ColdBatch()
     private var young: [ColdPart] = []
     private let files: ColdFiles
-    /// Have some of its values in another order. No snapshot has them.
+    /// Secondary stores, such as indexes, that have some of this store's values in another order. Snapshots omit them.
     var copies: [ColdStore] = []
-    /// A table cannot be suspended. So its rows rather exceed the disk's budget than memory.
+    /// Whether the store has the rows of a table. A table cannot be suspended, so its rows go to disk even if they
+    /// exceed the disk's budget.
     var isOfTable: Bool = false
 
     init(key: [Int], for use: Use = .state, on disk: ColdDisk) {
@@ -65,12 +66,12 @@ package final class ColdStore {
     /// Whether ``attach(_:vnodes:)`` can take this version.
     func canAttach(_ version: ColdVersion) -> Bool { codec.canJoin(version.codec) }
 
-    /// The sum of the rows' weights, and that of the vnode with the most.
+    /// The sum of the rows' weights. `vnodeRowsMax` is the same sum for the fullest vnode.
     var rowCount: Int { Int(counts.reduce(0, &+)) }
     var vnodeRowsMax: Int { Int(counts.max() ?? 0) }
     func rowCount(ofVNode vnode: Int) -> Int { max(Int(counts[vnode]), 0) }
 
-    /// About what its files would take without the keys that have gone.
+    /// An estimate of the store's size without the keys that were deleted.
     var liveBytes: Int {
         Int(Double(diskBytes) * min(1, Double(max(rowCount, 0)) / Double(max(files.parts.keyCount, 1)))) + memoryBytes
     }
@@ -105,7 +106,7 @@ package final class ColdStore {
     /// Adds all that a table keeps.
     func add(all table: StateTable) { table.forEachList { add($1, list: $0) } }
 
-    /// Takes back rows that were read.
+    /// Retracts rows that were read from the store.
     func remove(_ rows: ColdBatch) {
         count(rows.entries[...], times: -1)
         for var entry in rows.entries {
@@ -115,7 +116,7 @@ package final class ColdStore {
         withExtendedLifetime(rows) {}
     }
 
-    /// A table has the new rows of some keys, whose `old` ones were read from the newest version.
+    /// Replaces the `old` rows of some keys with the rows in `table`. The old rows must come from the newest version.
     func replace(_ old: ColdBatch, by table: StateTable?) {
         let start: Int = open.entries.count
         table?.forEachList { encode($1, $0, nil) }
@@ -158,7 +159,7 @@ package final class ColdStore {
             if let run: ColdRun = try writer.finish() { young.append(ColdPart(run: run)) }
             if young.byteCount > disk.bufferBytes { flush() }
             let last: [ColdPart] = young.suffix(use == .state ? ColdFiles.alike(young[...]) : 0)
-            // Larger ones go to the disk soon.
+            // Larger runs are not merged in memory, because they go to disk soon.
             if last.count > 1, last.byteCount < disk.bufferBytes / 2 || young.count > 16 {
                 young.replaceSubrange((young.count - last.count)..., with: try merge(last, to: nil))
             }
@@ -166,7 +167,7 @@ package final class ColdStore {
         shrink()
     }
 
-    /// Once most rows have gone, it frees their space. That needs no room in the budget.
+    /// Rewrites the files to free space once most rows were deleted. The rewrite needs no room in the budget.
     private func shrink() {
         guard use == .state, case let old = files.parts, old.byteCount > disk.bufferBytes,
             case let rows = rowCount, rows >= 0, old.keyCount > 3 * rows, !files.isCompacting
@@ -197,7 +198,7 @@ package final class ColdStore {
         if use == .state || use == .queue && files.parts.count > 64 { files.compact() }
     }
 
-    /// The version for a snapshot. With `rewrites`, it will have none of the present files.
+    /// Returns the version for a snapshot. With `rewrites`, that version will share no file with the present version.
     func save(rewrites: Bool) -> ColdVersion {
         seal()
         shrink()

@@ -1,7 +1,7 @@
 internal import Synchronization
 
-/// The rows that a ``ColdStore`` had at one point in time. Queries read such a version, and snapshots refer to its
-/// files.
+/// An immutable view of the rows that a ``ColdStore``, the on-disk store for large state, had at one point in time.
+/// Queries read such a version while the store goes on changing, and snapshots refer to its files.
 package struct ColdVersion: Sendable {
     var parts: [ColdPart]
     var codec: ColdCodec
@@ -11,10 +11,10 @@ package struct ColdVersion: Sendable {
     /// A rewrite that is under way. Its result replaces `parts`.
     var rewriting: ColdFiles.Compaction?
 
-    /// A batch has about so many bytes at most.
+    /// The approximate limit of a batch's size.
     static var batchBytes: Int { 4 << 20 }
 
-    /// The rows of keys that are ascending.
+    /// Reads the rows of these keys, whose hashes must be ascending.
     func read(_ keys: [UInt64], on disk: ColdDisk) -> ColdBatch {
         var reads: Int = 0
         defer { if reads > 0 { disk.count { $0.reads += reads } } }
@@ -30,9 +30,10 @@ package struct ColdVersion: Sendable {
         return sets.isEmpty ? [] : keys.filter { key in sets.contains { $0.contains(key) } }
     }
 
-    /// Passes on the rows of a range of keys in batches. `body` returns how many the next may have; 0 ends it.
+    /// Passes the rows of a range of keys to `body` in batches. `body` returns the size of the next batch, or 0 to
+    /// stop.
     ///
-    /// A batch ends between two keys, unless `cutsKeys` and one key would fill more than that once again.
+    /// A batch ends between two keys. With `cutsKeys`, it also ends within a key once it has reached twice its size.
     func scan(
         _ range: ClosedRange<UInt64> = 0 ... .max, rows: Int = Delta.rowsMax, cutsKeys: Bool = true,
         _ body: (ColdBatch) -> Int
@@ -81,9 +82,9 @@ package struct ColdVersion: Sendable {
 
     package var runs: [ColdRun] { parts.map(\.run) }
 
-    /// What a snapshot's file says of it, by list. List 0 has the runs' names, and for each a text with a 1 for the
-    /// vnodes that count; an empty one stands for all. List 1 has the counts. List 2 + *n* has the columns of list *n*.
-    /// The lists from 130 on have ``ColdCodec/earlier``.
+    /// Describes the version as lists of rows, for a snapshot's file. List 0 has the runs' names, and for each run a
+    /// text with a 1 for each vnode that counts; an empty text stands for all vnodes. List 1 has the counts. List 2 +
+    /// *n* has the columns of list *n*. The lists from 130 on have ``ColdCodec/earlier``.
     package var lists: [Int: Delta] {
         let (names, vnodes): (ColumnBuilder, ColumnBuilder) = (ColumnBuilder(type: .text), ColumnBuilder(type: .text))
         for part in parts {

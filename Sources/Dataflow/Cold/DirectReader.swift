@@ -1,10 +1,10 @@
 internal import CDirectReads
 internal import Glibc
 
-/// Reads many blocks of a ``ColdRun`` at once, past the kernel's cache.
+/// Reads many blocks of a ``ColdRun``, a file of state on disk, at once and bypasses the kernel's page cache.
 ///
-/// Where the files are larger than that cache, a block is gone from it before it is needed again. Putting it there would
-/// cost more than reading it.
+/// When the files are larger than that cache, a block is evicted before it is needed again. Caching the block would
+/// then cost more than reading it.
 final class DirectReader {
     private let run: ColdRun
     private let descriptor: Int32
@@ -21,7 +21,7 @@ final class DirectReader {
         else { return nil }
         self.run = run
         descriptor = own
-        // Not before the guard: `deinit` does not run for an object that was never whole.
+        // The buffer is allocated after the guard, because `deinit` does not run if the initialiser fails early.
         buffer = .allocate(byteCount: Self.bufferBytes, alignment: ColdRun.pageBytes)
     }
 

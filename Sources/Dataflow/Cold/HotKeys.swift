@@ -4,10 +4,11 @@
 /// A key's state is either here or in the stores on disk, never in both. All keys are written back before anything else
 /// reads the stores, as a snapshot does. A key that is still frequent is loaded again with its next row.
 final class HotKeys {
-    /// nil while it has no keys.
+    /// The operator that holds the frequent keys. nil while there are none.
     private(set) var operation: Operator?
     private let disk: ColdDisk
-    /// A key's hash chooses one place. That has the last hash that came there, and how often it came in a row.
+    /// A table that detects frequent keys. A key's hash selects one position, which has the last hash that arrived
+    /// there, and how many times in a row that hash has arrived.
     private var hashes: [UInt64] = []
     private var counts: [UInt8] = []
     private var keyCount: Int = 0
@@ -15,7 +16,7 @@ final class HotKeys {
     private var tally: (hits: Int, misses: Int) = (0, 0)
 
     private static var frequent: UInt8 { 3 }
-    /// In place of the count of a key that is here.
+    /// The value in `counts` that marks a key as being in memory.
     private static var resident: UInt8 { .max }
 
     init(on disk: ColdDisk) {
@@ -32,7 +33,7 @@ final class HotKeys {
     @inline(__always)
     private func place(of hash: UInt64) -> Int { Int(truncatingIfNeeded: hash) & (hashes.count &- 1) }
 
-    /// Only while it has an operator.
+    /// Whether the key is in memory. Call it only while `operation` is not nil.
     @inline(__always)
     func has(_ hash: UInt64) -> Bool { counts[place(of: hash)] == Self.resident && hashes[place(of: hash)] == hash }
 
@@ -46,7 +47,7 @@ final class HotKeys {
             counts = Array(repeating: 0, count: hashes.count)
         }
         tally.misses += rows.entries.count
-        // Its tables grow in steps.
+        // The operator's tables grow in steps, so a third of the budget is left free.
         let hasRoom: Bool = byteCount < disk.hotBytes / 3 * 2
         var admitted: [UInt64] = []
         for entry in rows.entries {
@@ -70,7 +71,7 @@ final class HotKeys {
         if isDue { tally = (0, 0) }
     }
 
-    /// The operator must have flushed.
+    /// Writes all keys back to the stores. The operator must have flushed.
     func release(to stores: [ColdStore]) {
         guard let leaving: Operator = operation.take() else { return }
         for (store, table) in zip(stores, leaving.tables) { store.add(all: table) }

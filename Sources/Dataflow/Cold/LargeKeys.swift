@@ -35,21 +35,22 @@ final class LargeKeys {
             || operation.stateBytes > keys.count * Self.keyBytesMin && StateDisk.shared.problem == nil
     }
 
-    /// `load` gives the operator all that the stores have of the key.
+    /// Adds a key to the cache. `load` must give the operator all stored rows of the key.
     func admit(_ key: UInt64, load: (Operator) -> Void) {
         keys.insert(key)
         load(operation)
     }
 
-    /// The stores get all that `body` changes.
+    /// Runs `body` on the operator, and writes all its changes through to the stores.
     func change(_ stores: [ColdStore], _ body: (Operator) -> Void) {
         for (journal, store) in zip(journals, stores) { journal.copy = { store.add($1, list: $0) } }
         DecimalScratch.scoped { body(operation) }
         for journal in journals { journal.copy = nil }
     }
 
-    /// Notes a batch of the ``ColdOperator``: its rows, and those of its keys that are here. Returns false if most keys
-    /// have been idle for so many rows that it costs less than these to read the others again.
+    /// Notes a batch of the ``ColdOperator``: its number of rows, and the cached keys that it has touched. Returns
+    /// false if the cache should be dropped. That is so if the cache is large, and most of its keys have been idle
+    /// during enough rows to outweigh the cost of reading the busy keys again.
     func isBusy(rows: Int, keys touched: [UInt64], on disk: ColdDisk) -> Bool {
         used.formUnion(touched)
         rowsSinceCount += rows

@@ -1,4 +1,7 @@
-/// What a ``ColdOperator`` must know of the operator that it stands for.
+// Moves the state of a worker's operators to disk when it outgrows memory, and back when it is small. An operator on
+// disk is "cold": a `ColdOperator` stands in for it. `ColdShape` tells the stand-in how the state is keyed.
+
+/// Describes the operator that a ``ColdOperator`` stands in for.
 struct ColdShape {
     /// Makes such an operator without state.
     let make: () -> Operator
@@ -79,10 +82,10 @@ extension Worker {
 
     package func isCold(_ id: OperatorID) -> Bool { nodes[id]?.operation.diskBytes != nil }
 
-    /// Within an epoch: the operator goes before its next batch. It flushes first, as if the epoch had ended for it. That
-    /// is sound while it has got only insertions, and always for an upsert.
+    /// Moves an operator to disk within an epoch, before its next batch. The operator flushes first, as if the epoch
+    /// had ended. That is sound while it has received only insertions, and always for an upsert.
     package func spillSoon(_ id: OperatorID, to disk: ColdDisk, then done: @escaping () -> Void) {
-        // These wait for all their inputs.
+        // These kinds of operators wait for all their inputs, so they cannot flush early.
         guard let node: Node = nodes[id], !(node.operation is ProcessOperator || node.operation is AsOfOperator) else {
             return
         }
@@ -95,7 +98,8 @@ extension Worker {
         }
     }
 
-    /// The operator must have flushed. Does nothing if it is on disk already, or cannot go there.
+    /// Moves an operator's state to disk. The operator must have flushed. Does nothing if the state is on disk already,
+    /// or cannot go there.
     package func spill(_ id: OperatorID, to disk: ColdDisk, keepsHistory: Bool = true) {
         guard let node: Node = nodes[id], !node.stop.isSet, !isCold(id),
             let shape: ColdShape = ColdShape(node.spec, inputs: node.inputs)
@@ -106,8 +110,8 @@ extension Worker {
         replace(id, by: cold)
     }
 
-    /// These operators are about to get more rows than memory holds, and so may all behind them. Returns those that
-    /// have gone to disk for that.
+    /// Moves the `first` operators and all operators downstream of them to disk, because they are about to get more
+    /// rows than memory holds. Returns the operators that were in memory.
     package func spill(from first: Set<OperatorID>, to disk: ColdDisk) -> [OperatorID] {
         var reached: Set<OperatorID> = first
         for id in order where nodes[id]?.spec.inputs.contains(where: reached.contains) == true { reached.insert(id) }
@@ -133,8 +137,8 @@ extension Worker {
         replace(id, by: hot)
     }
 
-    /// Before a snapshot: a start computes a ``DerivedView`` only from an operator in memory. So either both are on
-    /// disk, or neither.
+    /// Call this before a snapshot. A restart can compute a ``DerivedView`` only from an operator in memory, so if
+    /// either the view or its operator is on disk, the other goes there too.
     package func spillDerivedViews(to disk: ColdDisk, isCold: (RelationID) -> Bool, spill view: (RelationID) -> Void) {
         let views: [DerivedView] = derivedViews
         for derived in views where isCold(derived.id) { spill(derived.node, to: disk) }

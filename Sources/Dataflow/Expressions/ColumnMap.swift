@@ -1,7 +1,8 @@
-/// Shows the rows of one version of a relation in the columns of another, as `ALTER TABLE` would.
+/// Converts the rows of one version of a table or view to the columns of another version, as `ALTER TABLE` would.
 ///
-/// A column is found by its name. If neither version has the other's name for a place, the column was renamed. A new
-/// column is NULL, and so is a value that cannot be cast to its new type.
+/// Columns are matched by name. An unmatched new column counts as renamed if the old column at its position has the
+/// same type and a name that is no longer used. Any other new column is NULL, and so is a value that cannot be cast to
+/// its new type.
 package struct ColumnMap: Sendable {
     /// For each new column, its place among the old ones. nil if it has none.
     package let places: [Int?]
@@ -27,7 +28,7 @@ package struct ColumnMap: Sendable {
         }
     }
 
-    /// Columns behind the old version's own are left out.
+    /// Converts rows to the new columns. Extra columns after the old version's columns are left out.
     package func apply(_ rows: [Delta]) -> [Delta] {
         let compiled: [CompiledExpression?] = values.map { value in
             do throws(GraphError) { return try CompiledExpression(value) } catch { return nil }

@@ -1,3 +1,6 @@
+// Evaluates SQL expressions on batches of rows, a column at a time. A plan names functions only by their keys, so a
+// `CompiledExpression` first looks them up, and throws a `GraphError` if this build lacks one.
+
 /// Why a graph cannot run: it names something that this build does not have, or it contradicts itself.
 package struct GraphError: Error, Equatable, CustomStringConvertible {
     package var message: String
@@ -49,7 +52,7 @@ package final class CompiledExpression {
         case member([Node], ValueList)
     }
 
-    /// A literal as a column. Shorter ones are the beginning of the longest one so far.
+    /// A literal repeated as a column. The longest column so far is cached, and shorter columns are prefixes of it.
     private final class LiteralColumn {
         let datum: Datum
         let type: DataType
@@ -144,7 +147,7 @@ package final class CompiledExpression {
             let subjects: [Expression] = Array(operands[..<(operands.count / 2)])
             var fields: [(values: [Datum], type: DataType)] = []
             for (subject, array) in zip(subjects, operands[subjects.count...]) {
-                // The compiler has folded each array that it could. This one fails, and so does each row with it.
+                // The compiler has folded each array that it could. So this array fails, and every row fails with it.
                 guard let values: [Datum] = array.literalElements else { return .isNull(try compile(array)) }
                 fields.append((values, subject.type))
             }
@@ -161,7 +164,8 @@ package final class CompiledExpression {
             case .call(Expression.sharingKey, let operands, _) where !operands.isEmpty:
                 let values: [Node] = try list(operands.dropLast())
                 let body: Expression = operands[operands.count - 1]
-                // In there, the same slot is another value. So nothing is shared with the outside.
+                // Inside the body, the same slot number names another value. So no sub-expression is shared with the
+                // outside.
                 var inner = Compiler(body)
                 inner.sharedCount = sharedCount
                 inner.valueCount = valueCount + values.count

@@ -1,5 +1,8 @@
+// Finds out, without any data, whether an expression can fail for some row, as a division can. The optimiser must not
+// reorder such conditions, and a view needs extra steps to deal with the failed rows, its *dead letters*.
+
 extension Expression {
-    /// Whether its value may be an error of a row, as far as easily seen.
+    /// Whether the expression may fail for some row. The test is simple, and answers true when in doubt.
     package var mayFail: Bool {
         switch self {
         case .column, .literal: return false
@@ -19,12 +22,13 @@ extension Expression {
         "=", "<>", "<", "<=", ">", ">=", "is_distinct", "= any", Expression.listKey.functionName,
     ]
 
-    /// Functions that give no more than a part or another case of what they are given, and the planner's own for times.
+    /// Functions that only extract a part of their argument, measure it or change its case, and the planner's own time
+    /// functions.
     private static let safeNames: Set<String> = [
         "->", "->>", "#>", "#>>", "upper", "lower", "length", "btrim", "ltrim", "rtrim", TimeShift.name, "tumble_pane",
     ]
 
-    /// LIKE and its like. They fail where a match reaches an escape character at the pattern's end.
+    /// The LIKE and ILIKE operators. They fail where a match reaches an escape character at the pattern's end.
     private static let patternNames: Set<String> = ["~~", "!~~", "~~*", "!~~*"]
 
     /// The value of a literal. nil for other expressions.
@@ -52,7 +56,7 @@ extension Expression {
 extension Expression {
     package static let checkKey: String = "row_check(boolean,text,text)"
 
-    /// The places in it at which rows wait for an answer.
+    /// The sub-expressions at which a row waits for the answer of a recorded function.
     package var waits: [Expression] {
         if case .call(Self.attemptKey, _, _) = self { return [] }
         guard case .call(Self.checkKey, let operands, _) = self,

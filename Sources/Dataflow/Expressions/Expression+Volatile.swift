@@ -1,3 +1,6 @@
+// Detects calls with side effects or changing results in an expression. Such calls must not be repeated or skipped, and
+// some must not run on a worker at all.
+
 extension Expression {
     /// Whether it calls `nextval`, or one of ``VolatileFunctions``. It must then be computed exactly once for each row.
     package var isVolatile: Bool {

@@ -1,5 +1,6 @@
-/// Describes a view or a sink that is held back as a whole while certain dead letters exist. Queries of such a view are
-/// refused, and such a sink waits.
+/// Says when a whole view or sink must be held back because rows have failed. A failed row becomes a *dead letter*, and
+/// for some plans nothing tells which results that row would have changed. While such dead letters exist, queries of
+/// the view are refused, and the sink waits.
 package struct FailureRule: Sendable {
     package let relation: RelationID
     package let hold: FailureHold
@@ -11,7 +12,7 @@ package struct FailureRule: Sendable {
         sources.first { failures[$0]?.contains(hold) == true }
     }
 
-    /// Says why `held` shows no rows, and what to do. That is the rule's relation, or one that reads it.
+    /// Explains why `held` shows no rows, and what to do. `held` is the rule's relation, or a relation that reads it.
     package static func reason(
         for held: RelationID, behind relation: RelationID, cause: RelationID, _ catalog: CatalogState
     ) -> String {
@@ -36,7 +37,8 @@ extension FailureHold {
         "argument of ntile must be greater than zero", "argument of nth_value must be greater than zero",
     ]
 
-    /// The holds that some dead letters set off, of which `ofResults` have one of the ``resultMessages``.
+    /// Returns the holds that a number of dead letters trigger. `ofResults` counts those with one of the
+    /// ``resultMessages``.
     package static func setOff(by letters: Int, ofResults: Int) -> Set<FailureHold> {
         letters <= 0 ? [] : ofResults > 0 ? [.all, .results] : [.all]
     }

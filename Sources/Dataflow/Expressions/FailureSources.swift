@@ -1,4 +1,7 @@
-/// Reads from stored plans where rows can fail, and whose results these rows could change.
+// Analyses stored plans to find where rows can fail, and which results the failed rows could have changed. A failed row
+// becomes a *dead letter* and is missing downstream, which makes an aggregate or an outer join wrong and not just
+// incomplete.
+
 extension CatalogState {
     /// The relations whose failed rows can hold back results of a materialized view or a sink. That includes the relation itself,
     /// and the views that it reads.
@@ -74,7 +77,7 @@ extension CatalogState {
         }
     }
 
-    /// For each operator, the nearest view behind it. A shared operator reports its errors there, whoever owns it.
+    /// Finds the nearest downstream view of each operator. A shared operator reports its errors there, whoever owns it.
     private static func reportingRelations(of nodes: [GraphNode], _ last: RelationID) -> [OperatorID: RelationID] {
         var found: [OperatorID: RelationID] = [:]
         for node in nodes.reversed() {

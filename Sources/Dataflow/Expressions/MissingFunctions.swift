@@ -1,6 +1,9 @@
-/// A deployed graph names functions by their keys. One of a later release may name some that this build does not have.
+// Finds the functions that a stored graph of operators needs but this node may lack. A graph names functions by their
+// keys, so a graph from a later release, or one that uses plug-ins, can name a function that is not there.
+
 extension GraphNode {
-    /// The key of the first of them; nil if there is none. Those of plug-ins do not count.
+    /// The key of the first function that this build lacks, or nil if there is none. Functions of plug-ins do not
+    /// count.
     package var missingFunction: String? {
         if case .expand(let expand) = kind {
             for call in expand.functions where !call.key.hasPrefix(PluginSignature.keyPrefix) {
@@ -27,7 +30,7 @@ extension GraphNode {
 }
 
 extension Expression {
-    /// What stands in for functions, and is none.
+    /// The keys that look like calls in an expression, but are not in the registry of functions.
     private static let others: Set<String> = [attemptKey, sharingKey, listKey, "now()"]
 
     /// The key of the first function that this build does not have; nil if there is none.

@@ -1,7 +1,8 @@
-/// The constant values or rows of `IN (…)` and `= ANY (…)`, in a hash table. It is not thread-safe.
+/// Keeps the constant values or rows of `IN (…)` and `= ANY (…)` in a hash table, so that a test takes one look-up
+/// however long the list is. It is not thread-safe.
 ///
-/// As in SQL, a row is in the list if it equals one of the list's rows. Otherwise the result is NULL if one of those
-/// differs from it in no field in which both have a value, and false if there is no such row.
+/// As in SQL, the result is true if the row equals one of the list's rows. Otherwise it is NULL if a row of the list
+/// agrees in all fields where neither has a NULL, and false if there is no such row.
 final class ValueList {
     /// Has bit *i* set if field *i* is NULL.
     private typealias Nulls = UInt64

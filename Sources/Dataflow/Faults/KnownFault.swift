@@ -1,9 +1,9 @@
-/// A fault of earlier releases that has left wrong plans or wrong rows in the relations that they have stored.
+/// A bug of earlier releases that has left wrong plans or wrong rows in stored views, tables or sinks. The list lets an
+/// upgraded node repair the damage.
 ///
-/// A release that corrects such a fault adds a case here, with the next revision, and raises ``FaultReview/passed``.
-/// The node then finds the affected relations
-/// by the case's signs, marks their answers as stale, and computes them again. The signs may be too wide: a relation is left
-/// alone if this release would give it the same plan.
+/// A release that corrects such a bug adds a case here, with the next revision, and raises ``FaultReview/passed``. The
+/// node then finds the affected relations by signs in their plans, marks their answers as stale, and computes them
+/// again. The signs may match too many relations: a relation is left alone if this release would give it the same plan.
 package enum KnownFault: CaseIterable, Sendable {
     case rangeFrameInUTC
     case joinWithoutOldPairs
@@ -21,7 +21,8 @@ package enum KnownFault: CaseIterable, Sendable {
     case undecodedDebezium
     case returnedRows
 
-    /// Releases that have corrected faults are numbered from 1. Release 0.7.0 is the first, and also takes those of 0.6.0.
+    /// The number of the release that corrected the fault, counting only releases that corrected any. Release 0.7.0 has
+    /// number 1, which also covers the corrections of 0.6.0.
     var revision: Int { 1 }
 
     /// What is wrong with the rows, as a clause for messages.

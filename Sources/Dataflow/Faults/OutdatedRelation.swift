@@ -49,10 +49,11 @@ extension CatalogState {
             .filter { !$0.faults.isEmpty }
     }
 
-    /// The review with which a relation begins that this release has planned. The catalog must not have it yet.
+    /// Returns the initial review of a relation that this release has planned. The catalog must not have the relation
+    /// yet.
     ///
-    /// A relation that takes over the state of an earlier one, or shares operators whose state may be wrong, also takes over
-    /// the doubt.
+    /// A relation that takes over the state of an earlier relation, or shares operators whose state may be wrong, is
+    /// suspected of the same faults.
     package func review(ofNew deployment: Deployment) -> FaultReview? {
         guard deployment.relation.isMaintained else {
             let former: Relation? = (deployment.relation.inheritance?.from ?? deployment.succeeds).flatMap { self[$0] }

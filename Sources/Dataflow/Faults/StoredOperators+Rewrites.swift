@@ -1,4 +1,6 @@
-/// The signs of the ``KnownFault``s by which a plan came to mean something else than its statement.
+// Earlier releases had bugs that compiled some statements into plans with another meaning. The tests here recognise
+// such plans in the catalog, so that `KnownFault` can have the affected views computed again.
+
 extension StoredOperators {
     /// Whether a join may have only the solved form of a condition that did not hold for all values.
     ///

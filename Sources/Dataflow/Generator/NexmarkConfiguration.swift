@@ -1,3 +1,6 @@
+// The settings and the output of `NexmarkGenerator`, which makes up the people, auctions and bids of the Nexmark
+// benchmark for stream processors.
+
 /// Determines the events of a Nexmark generator: record *k* of partition *p* is event *k × partitions + p*.
 package struct NexmarkConfiguration: Sendable, Hashable, Codable {
     package var seed: UInt64

@@ -1,3 +1,6 @@
+// Two helpers of `NexmarkGenerator`, which makes up the events of the Nexmark benchmark: repeatable random numbers, and
+// a writer that fills text columns without creating strings.
+
 /// Pseudo-random numbers for one event: SplitMix64 (Steele, Lea, Flood 2014), started from the seed and the event's
 /// number.
 struct NexmarkRandom {

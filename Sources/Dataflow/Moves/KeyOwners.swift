@@ -1,3 +1,7 @@
+// Says which worker owns each key, also while keys move between workers. Keys are hashed to *vnodes* (virtual nodes),
+// and each vnode belongs to one worker. A large vnode moves in several steps, so it can be split between two workers
+// for a while.
+
 /// A large vnode moves in *parts*. A key's part is the first 16 bits of its hash.
 extension VNode {
     package static var partCount: Int { 1 << 16 }
@@ -6,7 +10,7 @@ extension VNode {
 
     /// A vnode whose first parts have gone to its next owner.
     package struct Split: Hashable, Sendable, Codable {
-        /// The first part that has not.
+        /// The first part that has not moved yet.
         package let end: Int
         package let taker: Int32
 

@@ -1,11 +1,12 @@
-/// Remembers, for each slot of a ``KeyTable``, which part of a vnode the slot's key belongs to. It is kept while vnodes
-/// move to other workers, so that no step of the move has to read all keys.
+/// Caches the first 16 bits of each key's hash (its *part*) by the key's slot in a ``KeyTable``. When state is
+/// rebalanced, keys move to other workers a few parts at a time. The cache saves each step of the move from reading all
+/// keys.
 struct KeyParts {
     private var parts: [UInt16] = []
     /// The slots that were reused for another key after their part was noted.
     private var reused: [Int32] = []
 
-    /// The slots below this are known, but for reused ones.
+    /// The parts of the slots below this number are known, except for reused slots.
     var end: Int32 { Int32(truncatingIfNeeded: parts.count) }
 
     subscript(slot: Int32) -> Int {
@@ -25,13 +26,13 @@ struct KeyParts {
         return exchange(&reused, with: [])
     }
 
-    /// The result may have free slots. `wanted` must not be empty.
+    /// Returns the slots whose parts are in `wanted`, which must not be empty. The result may include free slots.
     func slots(in wanted: Range<Int>) -> [Int32] {
         let first = UInt16(wanted.lowerBound)
         let width = UInt16(wanted.count - 1)
         var found: [Int32] = []
         parts.withUnsafeBufferPointer { parts in
-            // Few blocks have any, and the compiler vectorises the test for that.
+            // Few blocks have a wanted slot, and the compiler vectorises this test of a whole block.
             for start in stride(from: 0, to: parts.count, by: 128) {
                 let block: Range<Int> = start..<min(start + 128, parts.count)
                 var nearest: UInt16 = .max

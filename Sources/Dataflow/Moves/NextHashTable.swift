@@ -1,10 +1,11 @@
-/// The next hash table of a growing ``KeyTable``, built ahead of need. While a worker receives vnodes, each step of the
-/// move builds a little of it, so that no epoch has to wait until all keys are rehashed.
+/// Rehashes a growing ``KeyTable`` incrementally, by building its next, larger hash table ahead of need. While a worker
+/// receives keys from other workers, each step of the move builds a little of the table, so that no epoch has to wait
+/// until all keys are rehashed.
 final class NextHashTable {
     let capacity: Int
     /// The keys of the slots below this number have been entered.
     private(set) var end: Int32 = 0
-    /// The places of removed keys stay taken.
+    /// The number of removed keys. Their buckets stay occupied.
     private(set) var removed: Int = 0
     private var places: UnsafeMutablePointer<KeyTable.Bucket>
     private var cleared: Int = 0
@@ -52,7 +53,7 @@ final class NextHashTable {
         return position
     }
 
-    /// Takes the place of the present table, which goes with this object.
+    /// Swaps the new table with the present table, which is then freed together with this object.
     func replace(_ table: inout UnsafeMutablePointer<KeyTable.Bucket>, count: Int) {
         swap(&places, &table)
         ownCount = count

@@ -1,16 +1,17 @@
-/// Takes the rows of moving vnodes out of a worker's tables between two epochs, to send them to other workers. The rows
-/// travel in the form that a snapshot uses.
+/// Takes state out of a worker's tables between two epochs, and sends it to other workers when the cluster is
+/// rebalanced. Keys are hashed to *vnodes*, and the rows of a vnode follow it to its new owner. The rows travel in the
+/// form that a snapshot uses.
 package final class StateSender {
     /// Which rows of a table go where.
     package enum Route {
         case keys(KeyTargets)
-        /// About so many rows go to one worker. It does not matter which.
+        /// About this number of rows goes to one worker. Any rows will do.
         case portion(Int, to: Int)
         /// These workers get a copy of all rows.
         case copy(to: Set<Int>)
     }
 
-    /// What the rows cost that were sent, and those that were only read to find them. See ``cost(of:)``.
+    /// The cost of the rows that were sent, and of the rows that were read to find them. See ``cost(of:)``.
     package private(set) var sentBytes: Int = 0
     package private(set) var scannedBytes: Int = 0
     /// Whether ``Route/portion(_:to:)`` has left rows.
@@ -19,10 +20,11 @@ package final class StateSender {
 
     package init(put: @escaping (_ rows: Delta, _ table: String, _ list: Int, _ target: Int) -> Void) { self.put = put }
 
-    /// A row also takes a place in a hash table.
+    /// Estimates the memory that rows take, including an entry in a hash table for each.
     static func cost(of rows: Delta) -> Int { rows.byteCount + 48 * rows.count }
 
-    /// Sends rows of the tables of one operator or shard. One of them may know its keys by those of another, so no key goes before all are read.
+    /// Sends rows of the tables of one operator or shard. A table may refer to the keys of another table, so no key is
+    /// removed before all tables are read.
     package func send(_ tables: [StateTable], by route: (StateTable) -> Route?) throws(StateError) {
         var removals: [() -> Void] = []
         for table in tables {
@@ -72,7 +74,7 @@ package final class StateSender {
         return slots
     }
 
-    /// Sends those of the rows that must go, and returns them.
+    /// Sends the rows that belong to another worker, and returns them.
     private func sendLeaving(_ rows: Delta, of table: StateTable, _ list: Int, _ targets: KeyTargets) -> Delta {
         scannedBytes += Self.cost(of: rows)
         let own: [Int32] = targets.of(rows, at: table.place)
@@ -82,7 +84,8 @@ package final class StateSender {
         return rows.kept { own[$0] >= 0 }
     }
 
-    /// The rows of a key may belong to several vnodes. So the key goes, and comes back with the rows that stay.
+    /// Handles a table in which the rows of one key may belong to several vnodes. An affected key is removed, and then
+    /// added again with the rows that stay.
     private func sendRows(of table: StateTable, _ targets: KeyTargets) throws(StateError) {
         for slots in table.batches {
             var hit: [Int32] = []

@@ -1,3 +1,6 @@
+// The operations on a table of operator state that rebalancing needs: finding each row's vnode (the hash range that
+// decides its worker), removing the rows that another worker has taken, and adding the rows that arrive.
+
 extension StatePlacement {
     package var isByVNode: Bool {
         switch self {
@@ -8,9 +11,10 @@ extension StatePlacement {
 
     func vnodes(of rows: Delta) -> [Int] { vnodes(count: rows.count) { rows.columns[$0] } }
 
-    /// The vnode of each row. `column` gives those that place it.
+    /// Returns the vnode of each row. `column` supplies the columns that decide a row's vnode.
     ///
-    /// With ``VNode/partShift``, it returns parts. A row that stands for a whole vnode belongs to the last part.
+    /// With ``VNode/partShift``, the result has parts of vnodes. A row that stands for a whole vnode belongs to the
+    /// last part.
     func vnodes(count: Int, shift: UInt64 = VNode.shift, column: (Int) -> Column) -> [Int] {
         if case .vnode(let place) = self {
             let each: Int = 1 << Int(VNode.shift - shift)
@@ -23,7 +27,6 @@ extension StatePlacement {
     }
 }
 
-/// What a move of vnodes needs of a table.
 extension StateTable {
     var hasVNodeInKey: Bool {
         if case .vnode(let column) = place { return keys != nil && key.contains(column) }
@@ -41,7 +44,8 @@ extension StateTable {
         return range.count
     }
 
-    /// A worker that is leaving does not pack its texts. That would hold up an epoch, and all of them go soon.
+    /// Stops a departing worker from compacting its texts. That would delay an epoch, and all the texts will be gone
+    /// soon.
     package func prepareMove(isLeaving: Bool) {
         keys?.isLeaving = isLeaving
         store?.isLeaving = isLeaving
@@ -70,7 +74,7 @@ extension StateTable {
             keys.leave(slots, vnodes: vnodes)
             growing?.growth?.noteRemoval()
         } else if growing != nil {
-            // Its snapshots cannot name keys that have gone.
+            // The snapshots of a table that normally only grows cannot name removed keys.
             forgetSnapshots()
         }
         if let removeKeys { return removeKeys(slots) }

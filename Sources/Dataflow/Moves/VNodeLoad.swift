@@ -1,7 +1,8 @@
-/// The size of each vnode's state and the number of rows that it has received, as measured by one worker or added up
-/// over several.
+/// Measures the load on each vnode, a hash range of keys that belongs to one worker, so that vnodes can be balanced
+/// among the workers. The load is the size of the vnode's state and the number of rows that it has received. The
+/// measurements of several workers add up.
 package struct VNodeLoad: Hashable, Sendable, Codable {
-    /// About how many bytes each has, in memory or on disk.
+    /// The approximate size of each vnode's state, in memory or on disk.
     package var bytes: [Int] = Array(repeating: 0, count: VNode.count)
     /// How many rows exchanges have sent to each.
     package var rows: [Int] = Array(repeating: 0, count: VNode.count)
@@ -20,7 +21,8 @@ package struct VNodeLoad: Hashable, Sendable, Codable {
         sum.fixedBytes += more.fixedBytes
     }
 
-    /// Adds a table, between two epochs. The memory that it takes would not do, because that stays when rows go.
+    /// Adds an estimate of a table's size, between two epochs. The table's allocated memory would be misleading,
+    /// because it does not shrink when rows are removed.
     package mutating func add(_ table: StateTable, own: [Int]) {
         var weights: [(vnode: Int, count: Int)] = []
         var total = 0
@@ -55,7 +57,7 @@ package struct VNodeLoad: Hashable, Sendable, Codable {
     }
 
     private static func samples(below end: Int32) -> [Int32] {
-        // Even steps could keep time with a pattern in the rows.
+        // The samples are scattered, because evenly spaced samples could coincide with a pattern in the rows.
         guard end > placeSamples else { return Array(0..<end) }
         return (0..<placeSamples).map { Int32(truncatingIfNeeded: $0 &* 2_654_435_761 % Int(end)) }
     }

@@ -1,4 +1,7 @@
-/// Gives state to other workers and takes theirs, between two epochs.
+// The worker's part in rebalancing. Keys are hashed to *vnodes*, and each vnode belongs to one worker. Between two
+// epochs, a worker can give the state of some vnodes to other workers, take theirs, and route its rows to the new
+// owners.
+
 extension Worker {
     /// The tables of one operator.
     package struct MovingOperator {
@@ -6,7 +9,8 @@ extension Worker {
         package let tables: [StateTable]
     }
 
-    /// The rows that these tables lose or get count as changes of the last epoch, for queries.
+    /// The operators that have state to move. For queries, the rows that their tables lose or gain count as changes of
+    /// the last epoch.
     package var movingOperators: [MovingOperator] {
         let places = places
         return installed.compactMap { spec, operation in
@@ -23,13 +27,14 @@ extension Worker {
         node.operation.errors = errors
     }
 
-    /// The keys that it must give away before ``changeOwners(to:)``.
+    /// Returns the keys that this worker must give away before ``changeOwners(to:)``.
     package func targets(for new: KeyOwners) -> KeyTargets {
         KeyTargets(of: index, from: KeyOwners(owners, split: split), to: new)
     }
 
-    /// Call it once the rows have left that it loses, and before others come. Returns the operators that must
-    /// ``settle(_:)`` after that. A vnode that is split must go on to its taker before any other one moves.
+    /// Switches to the new owners. Call it after the outgoing rows have left, and before the incoming rows arrive.
+    /// Returns the operators that must ``settle(_:)`` afterwards. A split vnode must finish its move before any other
+    /// vnode moves.
     package func changeOwners(to new: KeyOwners) -> [OperatorID] {
         let hadEmptyKey = ownsEmptyKey
         owners = new.vnodes
@@ -50,7 +55,7 @@ extension Worker {
         return whole
     }
 
-    /// What comes of the rows of these operators has been told.
+    /// Flushes these operators and discards their output, which the former owner of their rows has emitted already.
     package func settle(_ ids: [OperatorID]) {
         for id in ids { work(on: id) { nodes[id]?.operation.flush { _ in } } }
     }
@@ -80,8 +85,8 @@ extension Worker {
         return detours
     }
 
-    /// The exchanges that spread rows for other nodes than these now do so up to the end of `parts`. They leave later
-    /// parts where they are. Returns the keys that must follow.
+    /// Lets the exchanges that feed operators outside `done` distribute rows up to the end of `parts`. Rows of later
+    /// parts stay on this worker. Returns the keys whose state must follow the rows.
     package func spread(_ parts: Range<Int>, but done: Set<OperatorID>) -> KeyTargets {
         func placed(below end: Int) -> KeyOwners {
             let (vnode, rest) = end.quotientAndRemainder(dividingBy: VNode.partsEach)

@@ -1,4 +1,6 @@
-/// Takes the groups of an aggregate with the same keys and other calls. See ``StateConversion``.
+// Lets a new version of a GROUP BY view start from the groups of the old version instead of a replay of the log. That
+// works if the keys are the same, and `StateConversion` says how to get each new aggregate from the old aggregates.
+
 extension AggregateOperator {
     func takeGroups(of former: AggregateOperator, _ sources: [StateConversion.CallSource]) throws(StateError) {
         for start in stride(from: 0, to: former.keys.slotEnd, by: Delta.rowsMax) {

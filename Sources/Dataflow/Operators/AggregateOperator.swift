@@ -1,5 +1,5 @@
-/// Grouping: keeps the aggregates of each group's rows. At the barrier a changed group emits at most one retraction and
-/// one insertion; a group without rows disappears.
+/// The operator for GROUP BY, which keeps the aggregates of each group's rows. At the end of an epoch (the *barrier*),
+/// a changed group emits at most one retraction and one insertion. A group without rows disappears.
 ///
 /// If equal values of a group column may print differently (1.0 and 1.00), the group shows the least encoding among its
 /// values, which a hidden `min` keeps.
@@ -12,7 +12,7 @@ final class AggregateOperator: Operator {
     private let apart: KeyEncoder?
     var calls: [Call] = []
     var distincts: [Distinct] = []
-    /// The filters of one of them, during an update.
+    /// The FILTER columns of the calls of one ``Distinct``, during an update.
     private var filters: [Column?] = []
     /// Hidden minima of group columns with several encodings: their position among the group columns, and the state.
     var shown: [(position: Int, state: AggregateState)] = []
@@ -28,25 +28,25 @@ final class AggregateOperator: Operator {
     private let keepsGlobalRow: Bool
     var globalRowDue: Bool
     var pace = ExpiryPace()
-    /// For the rest of an epoch that has had many rows, if the key is one text.
+    /// A cache of slots for a key that is one text. It is used for the rest of an epoch that has had many rows.
     private var texts: ShortTextSlots?
     private var rowsInEpoch: Int = 0
     private static let rowsBeforeTexts: Int = 1 << 15
-    /// What the groups keep, apart from distinct values; first the hidden minima. The operator holds them, so no
-    /// references are counted for each group.
+    /// All aggregate states, beginning with the hidden minima. They are unmanaged to avoid reference counting for each
+    /// group.
     private var heldStates: [Unmanaged<AggregateState>] = []
-    /// nil unless groups keep rows.
+    /// Records changed rows for incremental snapshots. nil unless an aggregate keeps the rows of its groups.
     private var journal: RowJournal?
-    /// The touched groups that are in it.
+    /// The touched groups whose changes the journal records.
     private var journaled: [Int32] = []
-    /// By slot, the bytes of the sums that it has. They are empty or missing for other groups.
+    /// For each slot, the bytes of the sums that the journal has. They are empty or missing for other groups.
     private var journaledSums: [[UInt8]] = []
     /// The states that are kept as bytes.
     private var passedStates: [Unmanaged<AggregateState>] = []
     /// See ``findPlainStates()``.
     private var plainStates: [PlainState] = []
 
-    /// A class, because copying it would count a reference for each of its parts.
+    /// One aggregate call. It is a class, because copying a struct would count a reference for each of its parts.
     final class Call {
         let call: AggregateCall
         /// nil for `count(*)`, which is the group's row count.
@@ -321,7 +321,7 @@ final class AggregateOperator: Operator {
         before.append(run)
     }
 
-    /// - Parameter known: it begins with the columns of the keys, unless it is empty.
+    /// - Parameter known: columns that begin with the keys of these slots, or an empty list to decode the keys.
     private func outputs(_ slots: UnsafeBufferPointer<Int32>, known: [Column] = [], _ failures: inout [RowError])
         -> [Column]
     {
@@ -480,7 +480,7 @@ final class AggregateOperator: Operator {
 
     private var states: [AggregateState] { heldStates.map { $0.takeUnretainedValue() } }
 
-    /// One row of a snapshot must have all of a group.
+    /// This is true only if a single row of a snapshot has all the state of a group.
     override var showsWhatItReads: Bool {
         !spec.groupBy.isEmpty && distincts.isEmpty && spec.expiry == nil && spec.resultExpiry == nil
             && !states.contains { $0.isKeptAsRows }
@@ -578,7 +578,7 @@ final class AggregateOperator: Operator {
         sums.columns[keys.encoder.types.count].withRaw(row) { journaledSums[Int(slot)].append(contentsOf: $0) }
     }
 
-    /// The journal takes back the very bytes that it has got, because equal sums may have others.
+    /// Retracts the exact bytes that the journal was given, because equal sums may have different bytes.
     private func takeBackSums(of slot: Int32) {
         guard Int(slot) < journaledSums.count, case let count = journaledSums[Int(slot)].count, count > 0 else {
             return
@@ -641,7 +641,7 @@ final class AggregateOperator: Operator {
         for listener in listeners { listener(shown) }
     }
 
-    /// false if the bytes are of other states.
+    /// Reads the groups' states from their bytes. Returns false if the bytes belong to other kinds of states.
     private func read(_ column: Column, into slots: [Int32]) -> Bool {
         if findPlainStates() {
             return slots.withUnsafeBufferPointer { PlainState.read(column, into: $0, of: plainStates) }

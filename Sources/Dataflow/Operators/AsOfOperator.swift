@@ -1,14 +1,16 @@
-/// Joins each left row with the nearest right row in time. See ``AsOfSide`` for what early and late mean.
+/// The operator for AS OF joins, which pair each left row with the nearest right row in time. See ``AsOfSide`` for what
+/// early and late mean.
 ///
-/// All rows wait for the barrier. Then the right side changes first, and the stored left rows whose partner is another
-/// one are corrected. So the epoch's left rows meet their partners once, and a join that `waits` takes nothing back.
+/// All rows wait for the end of the epoch. Then the right side changes first, and the stored left rows whose partner
+/// has changed are corrected. So the epoch's left rows meet their partners once, and a join that `waits` retracts
+/// nothing.
 final class AsOfOperator: Operator {
     private typealias Entry = AsOfSide.Entry
 
     private let spec: OperatorKind.AsOf
     private let left: AsOfSide
     private let right: AsOfSide
-    /// A right time serves a left one if their comparison is below this.
+    /// A right row can be the partner of a left row if comparing their times gives less than this value.
     private let reach: Int
     private var batches: (left: [Delta], right: [Delta]) = ([], [])
     private var batchBytes: Int = 0
@@ -65,11 +67,11 @@ final class AsOfOperator: Operator {
         defer { abandonEpoch() }
         left.tidy()
         right.tidy()
-        // Only now: in its first epoch, a view's old rows may come.
+        // Rows expire only after the flush, because a view's old rows may arrive in the operator's first epoch.
         guard let final: Int64 = Self.expiryLimit(spec.leftExpiry, watermarks) else { return }
         left.expire(through: final, kept: 0)
         if let passed: Int64 = Self.expiryLimit(spec.rightExpiry, watermarks) {
-            // Later left rows may need the newest one.
+            // The newest expired right row is kept, because later left rows may need it.
             right.expire(through: min(final, passed), kept: 1)
         }
     }
@@ -100,7 +102,7 @@ final class AsOfOperator: Operator {
         show(delta, partners, emit)
     }
 
-    /// For rows that are not kept, and whose times are timestamps.
+    /// Finds the partners of left rows that are not stored, and whose times are timestamps.
     private func partners(of delta: Delta, in slots: [Int32]) -> [Int32] {
         delta.columns[spec.leftTime].withValues(as: Int64.self) { times in
             var found: [Entry?] = slots.indices.map { row in
@@ -156,7 +158,8 @@ final class AsOfOperator: Operator {
         }
     }
 
-    /// The left rows whose partner may change: from the time of a change on, until they have a later partner than that.
+    /// Finds the left rows whose partner may change. They reach from the time of a change up to the first row whose
+    /// partner is later than the change.
     private func reached(by changes: [Change]) -> [Shown] {
         let sorted: [Change] = changes.sorted {
             $0.slot != $1.slot ? $0.slot < $1.slot : right.compareTimes($0.entry, $1.entry, of: right) < 0

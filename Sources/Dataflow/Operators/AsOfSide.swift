@@ -1,7 +1,8 @@
-/// The rows of one side of an ``AsOfOperator``: for each key, from early to late.
+/// Stores the rows of one side of an AS OF join (``AsOfOperator``), sorted by time within each key, so that a binary
+/// search finds the nearest row.
 ///
-/// A time is *later* if it is further in the direction in which the join looks away from. So a join that looks ahead
-/// sees all times reversed.
+/// A join that looks ahead in time sorts its rows in reverse. So the words *early* and *late* refer to this order, and
+/// a partner is always the latest right row that is early enough.
 final class AsOfSide {
     typealias Entry = OrderedRows.Entry
 
@@ -9,7 +10,7 @@ final class AsOfSide {
     let rows: OrderedRows
     private let key: [Int]
     private let time: SortKey
-    /// Whether the places of entries tell all about their times.
+    /// Whether an entry's `place`, its 64-bit sort key, is enough to compare times without reading the rows.
     private let isExact: Bool
     /// Keys that may be empty. They stay until ``tidy()``.
     private var emptied: [Int32] = []

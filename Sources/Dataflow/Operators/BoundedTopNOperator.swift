@@ -1,10 +1,11 @@
 internal import CXXHash
 
-/// The first few rows of each partition of append-only input, by row number. At the barrier a changed partition emits
-/// the difference between what it showed and what it shows.
+/// A fast variant of ``TopNOperator`` that keeps the first few rows of each partition, by row number, for append-only
+/// input. At the end of an epoch (the *barrier*), a changed partition emits the difference between its old and new
+/// rows.
 ///
 /// Each partition is a record of fixed size in one flat buffer, so millions of them need neither heap blocks nor chains
-/// of pointers. If a partition is full, the first sort key shows that a row comes too late, and the row is dropped
+/// of pointers. If a partition is full, the first sort key shows that a row ranks too low, and the row is dropped
 /// before it is stored.
 final class BoundedTopNOperator: Operator {
     private let spec: OperatorKind.TopN
@@ -26,7 +27,7 @@ final class BoundedTopNOperator: Operator {
     private var pace = ExpiryPace()
     /// The first sort key, if its values are 64-bit integers: it decides most comparisons.
     private let leadingKey: SortKey?
-    /// A NULL has been seen in it.
+    /// Whether a NULL has been seen in the leading key.
     private var hasNullKeys = false
 
     private struct Head: BitwiseCopyable {

@@ -1,4 +1,5 @@
-/// Sends every row to every worker. Rows of this worker and of others pass on in the same way.
+/// Sends every row to every worker, for an operator that needs a full copy of its input on each worker. Local rows and
+/// rows from other workers are passed on in the same way.
 final class BroadcastOperator: Operator {
     private let index: Int
     private let workerCount: Int

@@ -1,9 +1,11 @@
+// Helps operators to emit an update as the retraction of the old row and the insertion of the new row. One function
+// finds the rows that have not changed, and the other interleaves old and new values in one column.
+
 internal import Glibc
 
 /// One flag for each row.
 typealias Flags = UnsafeMutableBufferPointer<Bool>
 
-/// The old and the new values of updates.
 extension Column {
     /// Clears `isSame[row]` if the row prints differently from row `start + row` of `other`, which has the same type.
     func compareEncodings(with other: Column, from start: Int, _ isSame: Flags) {
