@@ -303,7 +303,7 @@ package struct CatalogState: Sendable {
 }
 
 extension CatalogState: Hashable {
-    // // The other properties are derived from the compared ones.
+    // The other properties are derived from the compared ones.
     package static func == (first: CatalogState, second: CatalogState) -> Bool {
         // Each prepared statement compares catalogs. Arrays that share their memory are compared in no time.
         first.nextOperator == second.nextOperator && (first.ordered == second.ordered || first.byID == second.byID)

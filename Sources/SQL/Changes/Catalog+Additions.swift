@@ -1,7 +1,10 @@
 package import Dataflow
 
+// Turns the COMMENT and CREATE INDEX statements of a pipeline file, its *additions*, into operations on the catalog.
+// The same file is released again and again, so an addition that exists already must change nothing.
+
 extension Catalog {
-    /// What a comment or an index of a pipeline file would change if there were no indexes yet.
+    /// Returns the operations of a COMMENT or CREATE INDEX statement, as if the catalog had no indexes yet.
     package func operations(of statement: ReleaseDraft.Statement, _ connectors: [ConnectorDescription])
         throws(SQLError) -> [CatalogOperation]
     {
@@ -19,7 +22,8 @@ extension Catalog {
         return found
     }
 
-    /// What a comment or an index of a pipeline file changes. Nothing, if it is there already.
+    /// Returns the operations of a COMMENT or CREATE INDEX statement, without those whose effect the catalog has
+    /// already.
     package func additions(of statement: ReleaseDraft.Statement, _ connectors: [ConnectorDescription]) throws(SQLError)
         -> [CatalogOperation]
     {
@@ -39,7 +43,7 @@ extension Catalog {
 }
 
 extension ReleaseDraft.Statement {
-    /// For a comment or an index: whether it is the latter.
+    /// Whether the statement creates an index.
     package var createsIndex: Bool {
         guard case .success(let parsed) = Result(catching: { try SQLCompiler.parse(text) }) else { return false }
         return parsed.contains { $0.own is CreateIndex || $0.own is CreateUniqueIndex }

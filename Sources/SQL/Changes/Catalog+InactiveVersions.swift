@@ -1,10 +1,14 @@
 package import Dataflow
 
+// Manages the inactive versions of a release: the new versions before its switch, and the old ones afterwards. The
+// active versions have the real names, so the inactive ones live in schemas such as `staged` and `previous`. This file
+// names, creates and drops these schemas, and drops the inactive versions when the release ends.
+
 extension Catalog {
-    /// It marks the schemas that releases make and drop.
+    /// The comment that marks the schemas which releases create and drop.
     private static let inactiveVersionsComment: String = "The versions of a release that do not serve."
 
-    /// Where versions of this role are inactive. Users may have a schema with the role's name.
+    /// Returns the schema for inactive versions of this role. It gets a suffix if a user's schema has the role's name.
     package func schema(for role: InactiveVersion.Role) -> String {
         var (name, number): (String, Int) = (role.rawValue, 1)
         while namespaces[name] != nil, !isForInactiveVersions(schema: name) {
@@ -14,7 +18,8 @@ extension Catalog {
         return name
     }
 
-    /// This schema, unless it has other versions of relations with these names. Then their release gets its own.
+    /// Returns `schema`, unless it belongs to a user or already has a relation with one of these names. The release
+    /// then gets a schema of its own.
     package func free(schema: String, for names: [String], release: Int) -> String {
         var name: String = schema
         while namespaces[name] != nil,

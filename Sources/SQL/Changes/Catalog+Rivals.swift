@@ -1,5 +1,9 @@
 package import Dataflow
 
+// Decides what happens when releases overlap. A release keeps an inactive *other version* of its relations, either to
+// switch to or to roll back to. Releases that touch the same relations are *rivals*: when one takes effect, the others
+// must end, or must build their other versions again.
+
 extension Release {
     /// The version that is inactive, and the one that serves.
     package func sides(of member: Member) -> (standing: Version?, serving: Version?) {
@@ -12,14 +16,14 @@ extension Release {
             && members.allSatisfy { $0.change == .rebuilt || $0.change == .follows }
     }
 
-    /// Whether those that overlap with it build their other versions again, and need not end.
+    /// Whether the releases that overlap with this one build their other versions again, and need not end.
     package var keepsRivals: Bool { onlyRebuilds || terms?.followsSource == true }
 
-    /// Whether it ends without a word when another release needs its relations. One that follows a source does not, while it keeps
-    /// the versions from before a loss.
+    /// Whether this release ends without a notice when another release needs its relations. A release that follows a
+    /// source does not, while it keeps the versions from before a loss.
     package var yields: Bool { keepsRivals && (state != .switched || keep == 0) }
 
-    /// Whether it is soon over by itself.
+    /// Whether the release switches by itself as soon as it is built, and has not done so yet.
     package var isRunning: Bool { isAutomatic && isOpen }
 
     package func overlaps(_ other: Release, _ catalog: Catalog) -> Bool {
@@ -52,7 +56,7 @@ extension JobRecord {
     }
 }
 
-/// Releases go side by side. Only those that overlap have to give way to each other.
+/// Several releases may be under way at once. Only those that overlap have to give way to each other.
 extension Catalog {
     /// So many releases may be staged at once, and so many may keep their other versions after a switch.
     package static let keptReleasesMax: Int = 40
@@ -76,7 +80,8 @@ extension Catalog {
         return giving(wayTo: cause, rivals(of: release), keeps: release.keepsRivals)
     }
 
-    /// The change that ends these releases. With `keeps`, those stay whose other versions can be built again.
+    /// Returns the operations that end these releases. With `keeps`, a release stays if its other version can be built
+    /// again.
     package func giving(wayTo cause: String, _ others: [Release], keeps: Bool) -> [CatalogOperation] {
         var rest: Catalog = self
         var all: [CatalogOperation] = []

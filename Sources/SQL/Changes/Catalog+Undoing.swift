@@ -1,6 +1,8 @@
 package import Dataflow
 
-/// The old versions of a release are the only way to undo its loss, if they were made of records that are deleted.
+/// Finds out when a rollback is the only way to get lost data back, so that the user is asked before that way is
+/// closed. After a release has dropped rows or columns, its old versions may be the only copy, because the records that
+/// they were made of are deleted from the log.
 extension Catalog {
     /// The names of the relations whose loss a rollback of this release would undo, and nothing else could.
     package func undoableLosses(of release: Release) -> [String] {
@@ -30,7 +32,8 @@ extension Catalog {
         return rivals(of: release).compactMap { endOfUndo(of: $0, losing: undoableLosses(of: $0)) }
     }
 
-    /// The same for a change that drops relations. A release ends when one of the relations that it has changed is dropped.
+    /// Returns the effects on the releases that could no longer undo their losses once these relations are dropped. A
+    /// release ends when one of the relations that it has changed is dropped.
     package func endedUndos(byDropping ids: Set<RelationID>) -> [ReleaseEffect] {
         releases.kept.compactMap { release in
             let dropped: [Release.Member] = release.members.filter { $0.new?.id.map(ids.contains) == true }

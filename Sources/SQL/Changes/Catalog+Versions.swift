@@ -1,6 +1,8 @@
 package import Dataflow
 
-/// The owner, indexes, constraints, limits and the retention belong to a relation, and so to all its versions.
+/// Applies a change of a relation to the inactive versions that releases keep of it, so that a switch or a rollback
+/// does not undo the change. The owner, indexes, constraints, limits and the retention belong to the relation, and so
+/// to all its versions.
 extension Catalog {
     /// The operations, each followed by the same for the other versions of its relation. Grants and comments
     /// follow at the switch.
@@ -51,7 +53,8 @@ extension Catalog {
         return copies
     }
 
-    /// nil if the other version has nothing that it could apply to.
+    /// Returns the operation as it applies to the other version, or nil if that version has nothing that it could apply
+    /// to.
     private func copy(_ operation: CatalogOperation, from own: Relation, to other: Relation) -> CatalogOperation? {
         switch operation {
         case .index(_, let name, nil):
@@ -85,7 +88,7 @@ extension Catalog {
 }
 
 extension CatalogOperation {
-    /// The relation whose versions all get it. nil for other operations.
+    /// The relation whose versions all get this operation. nil for an operation that is not copied.
     fileprivate var subject: RelationID? {
         switch self {
         case .index(let id, _, _), .limit(let id, _), .promise(let id, _), .setDeadLetters(let id, _),

@@ -1,7 +1,8 @@
 package import Dataflow
 
-/// What a user has agreed to. Every plan, switch, rollback, single statement and change of a source's other side is judged
-/// here, so that all of them block the same effects. See `docs/decisions/0105-effects.md`.
+/// The harmful effects of a change, such as lost rows or dropped columns, that a user has agreed to. Every plan,
+/// switch, rollback, single statement and schema change of a source is judged here, so that all of them block the same
+/// effects. See `docs/decisions/0105-effects.md`.
 package struct Consent: Sendable {
     /// The ids of the effects that the user has named, such as `rows:orders`.
     private let accepted: Set<String>
@@ -70,7 +71,8 @@ extension [ReleaseEffect] {
         return ids.isEmpty ? nil : ids.sorted().joined(separator: ",")
     }
 
-    /// The same with the alternatives in the place of the effects that have some. nil if no blocked effect has any.
+    /// Like ``blockedIDs``, but each effect that has alternatives is replaced by them. nil if no blocked effect has
+    /// any.
     package var gentlerIDs: String? {
         let blocked: [ReleaseEffect] = filter { $0.verdict == .blocked }
         guard blocked.contains(where: { $0.alternatives != nil }) else { return nil }

@@ -138,7 +138,7 @@ package struct InPlaceOptions {
     private func text(setting given: [OptionValue], for new: Relation) -> String {
         let stored: DefinitionSyntax? = DefinitionSyntax(relation.statement)
         var values: [OptionValue] = given
-        // That value needs a retention.
+        // `dead_letters = 'retention'` is valid only while the table has a retention.
         if stored?.option("dead_letters") == "retention", new.schema?.retention == nil {
             values.append(("dead_letters", nil))
         }

@@ -1,12 +1,14 @@
 package import Dataflow
 
-/// A constraint or a unique index that a release gives to a table that has rows already.
+/// A constraint or a unique index that a release gives to a table that has rows already. It comes with a query that
+/// checks whether the existing rows satisfy it.
 package struct NewConstraint: Sendable {
     /// The versions that serve, of the tables that the check reads.
     package let tables: [Relation]
     package let check: ReleaseDraft.Check
 
-    /// Those that come with the operations of a release. Their queries are for the catalog before these.
+    /// Returns the new constraints that a release's operations bring. Their queries are for the catalog before the
+    /// operations.
     package static func all(of release: Release, _ operations: [CatalogOperation], _ before: Catalog) -> [NewConstraint]
     {
         guard !operations.isEmpty else { return [] }

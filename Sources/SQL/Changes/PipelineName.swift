@@ -1,4 +1,5 @@
-/// What releases know a pipeline file or a project by.
+/// The name under which a pipeline file or a project is released. The catalog remembers the relations of each such
+/// name, so that the next release can drop those that the file no longer has.
 package struct PipelineName: Sendable {
     package let name: String
     /// A hash of the folder from which it was released. nil if the client has not told it.

@@ -1,7 +1,10 @@
 package import Dataflow
 
+// Carries an index over to another version of its relation, whose columns may have other names or positions. An index
+// belongs to the relation, so it must survive a release.
+
 extension RelationIndex {
-    /// The same index of another version. nil if that lacks a column.
+    /// Returns this index as it applies to the version `new`, or nil if that version lacks a suitable column.
     package func moved(from old: Relation, to new: Relation) -> RelationIndex? {
         guard !new.isInlined else { return nil }
         var index: RelationIndex = self

@@ -1,5 +1,8 @@
 package import Dataflow
 
+// Compiles and inspects the single statements of a release's draft. Each statement is bound under its own search path
+// and settings, and its errors point into the text that the user has written.
+
 extension ReleaseDraft.Statement {
     /// nil if it creates no relation.
     package var kind: DefinitionKind? { CreateHeader(text)?.kind }

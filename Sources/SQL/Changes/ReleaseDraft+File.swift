@@ -1,5 +1,9 @@
 package import Dataflow
 
+// Reads SQL text into a `ReleaseDraft`, the list of changes that a release is to make. The text is either a pipeline
+// file, which declares a whole pipeline, or a single CREATE OR REPLACE statement. The file also parses GATE rules,
+// which limit how much a release may change a view's rows.
+
 extension ReleaseDraft {
     /// Reads a pipeline file. `name` is nil for a text that only adds and changes relations.
     package init(text: String, file name: PipelineName?, own: [any CustomStatement.Type]) throws(SQLError) {
@@ -59,7 +63,7 @@ extension ReleaseDraft {
         prelude(given, connectors).reduce(into: given) { $0.apply($1) }
     }
 
-    /// What creates them.
+    /// Returns the operations that create the draft's schemas and connections. Statements that fail are skipped.
     package func prelude(_ given: Catalog, _ connectors: [ConnectorDescription]) -> [CatalogOperation] {
         var catalog: Catalog = given
         var all: [CatalogOperation] = []
@@ -74,7 +78,7 @@ extension ReleaseDraft {
         return all
     }
 
-    /// Two drafts that say the same have the same one.
+    /// A hash of the draft's statements. Two drafts with the same words have the same digest.
     package var digest: String {
         let texts: [String] = (schemas + statements + additions).map(\.text) + rules.map(\.text)
         let hash: UInt64 = FNV1a.hash64(SourceText(texts.joined(separator: ";")).words.joined(separator: " ").utf8)

@@ -1,6 +1,7 @@
 package import Dataflow
 
-/// Drafts that give a source the columns of its other side.
+/// Drafts the release by which a source's table follows schema changes in the external system, such as a column that
+/// was added to the upstream database.
 extension Relation {
     /// The statement of a source that has found its columns, after these changes. A pipeline file still knows it as its own.
     package func statement(following changes: [SchemaChange]) -> String {
@@ -77,7 +78,8 @@ extension Relation {
 }
 
 extension ReleaseDraft {
-    /// A source that copies its table will have the values of retyped and reused columns again. So no row is refused for an old one.
+    /// Marks the retyped and reused columns of a source that copies its table. The copy will bring their values again,
+    /// so no row is refused because of an old value.
     package mutating func refill(_ changes: [SchemaChange], of table: Relation, _ connectors: [ConnectorDescription]) {
         guard !table.key.isEmpty,
             connectors.first(where: { $0.name == table.schema?.connector })?.source?.copiesTables == true

@@ -1,6 +1,8 @@
 package import Dataflow
 
-/// What a release is to change. Everything that reads a changed relation follows by itself, sinks too.
+/// The changes that a release is to make, before they are compiled. A release builds new versions of relations beside
+/// the active ones, and then switches to them all at once. Pipeline files and statements such as `ALTER TABLE` both
+/// produce a draft. The readers of a changed relation, sinks too, follow without being listed.
 package struct ReleaseDraft: StatementAction {
     /// A CREATE statement of a table, a view or a sink.
     package struct Statement: Sendable {
@@ -31,7 +33,7 @@ package struct ReleaseDraft: StatementAction {
         }
     }
 
-    /// They run before anything changes.
+    /// The checks that run before anything changes.
     package var checks: [Check] = []
     /// Tables that would misread the rows that their transaction has written so far.
     package var rereads: [RelationID] = []
@@ -39,18 +41,18 @@ package struct ReleaseDraft: StatementAction {
     package var source: String
     /// The answer of its statement, such as `ALTER TABLE`.
     package var tag: String
-    /// One that says the same as its old version is no change.
+    /// The CREATE statements. A statement that says the same as its old version is no change.
     package var statements: [Statement] = []
     /// These get a new version even if their statements are the same.
     package var rebuilt: Set<RelationID> = []
-    /// What reads these must be dropped too, or have a statement that no longer reads them.
+    /// The relations to drop. Their readers must be dropped too, or have a statement that no longer reads them.
     package var dropped: Set<RelationID> = []
     /// Is called before each new version is compiled, with the old one if there is one. It may change the catalog
     /// that this one statement is compiled against.
     package var prepare: (@Sendable (_ old: Relation?, inout Catalog) -> Void)?
     /// Is called with each new version but those of sinks, before its readers are compiled.
     package var adjust: (@Sendable (inout Deployment, _ old: Relation?, Catalog) throws(SQLError) -> Void)?
-    /// They go into the change that stages the release, before the new versions.
+    /// Operations that go into the change that stages the release, before the new versions.
     package var operations: [CatalogOperation] = []
     /// Microseconds for which the old versions run on after the switch.
     package var keep: Int64 = 60_000_000
@@ -86,7 +88,7 @@ package struct ReleaseDraft: StatementAction {
     /// By table, the columns that are dropped and not renamed, and those whose old values become NULL if they do not fit.
     package var droppedColumns: [RelationID: [String]] = [:]
     package var refilledColumns: [RelationID: Set<String>] = [:]
-    /// What its plan tells the user besides.
+    /// Further remarks that the release's plan shows to the user.
     package var notes: [String] = []
     package var rules: [Release.Rule] = []
     /// A file's statements for schemas, and those for comments and indexes.

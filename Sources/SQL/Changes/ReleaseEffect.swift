@@ -1,4 +1,5 @@
-/// One thing that a switch or a rollback does. See `docs/decisions/0105-effects.md`.
+/// One consequence of a release's switch or rollback, such as a dropped column or lost rows. Users see the effects in
+/// the release's plan, and must accept the harmful ones by their ids. See `docs/decisions/0105-effects.md`.
 package struct ReleaseEffect: Hashable, Sendable, Codable {
     package enum Verdict: String, Sendable, Codable {
         case harmless, accepted, blocked

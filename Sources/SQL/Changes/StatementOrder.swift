@@ -1,9 +1,11 @@
 internal import Dataflow
 
-/// Puts statements behind those that create what they name.
+/// Sorts the statements of a pipeline so that each comes after the statements that create what it names. Users can
+/// therefore write them in any order.
 ///
-/// It needs no catalog, because only a node knows the columns of some sources. So it goes by the names in the trees, and a
-/// name may turn out to be a table of WITH or something built in. If the names form a cycle, such a doubtful one is ignored.
+/// The sort uses no catalog, because only a node knows the columns of some sources. It goes by the names in the syntax
+/// trees, and a name may turn out to be a table of WITH or something built in. If the names form a cycle, such a
+/// doubtful name is ignored.
 package enum StatementOrder {
     package struct Cycle: Error {
         /// The places of statements. Each reads the next, and the last one reads the first.

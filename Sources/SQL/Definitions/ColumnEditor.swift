@@ -38,7 +38,7 @@ struct ColumnEditor {
     /// False if the text needs no edit, and no name in it can come to stand for something else.
     var mayBeAffected: Bool { reads.contains { !$0.change.introducedNames.isEmpty } || !edits(.replacing).isEmpty }
 
-    /// nil if none of the methods keeps the meaning.
+    /// Returns the query as edited by the first method that keeps its meaning, or nil if no method does.
     ///
     /// - Parameter bind: binds a text as if the changes were made.
     func firstThatKeepsMeaning(of methods: [Method], bind: (String) throws(Failure) -> References) -> Edited? {

@@ -36,7 +36,8 @@ final class ConstantRecorder: Sendable {
 }
 
 extension TextStyle {
-    /// Settings that differ from these in both respects. What means the same under both depends on neither.
+    /// Settings that differ from these in both the zone and the date style. An expression that means the same under
+    /// both settings depends on neither.
     var opposite: TextStyle {
         // No zone has this offset.
         TextStyle(zone: TimeZones.setting("UTC+11:17"), readsDayFirst: !readsDayFirst)

@@ -1,7 +1,12 @@
 package import Dataflow
 
+// Compares a stored relation with a CREATE statement. A release (the deployment of a pipeline's statements) uses the
+// comparison to leave unchanged relations alone, however their statements are spelt. The file also gives the statement
+// from which a release builds a stored relation again.
+
 extension Definition {
-    /// Whether both have the same tree and options, and their names stand for the same things. Their own names may differ.
+    /// Whether both definitions have the same syntax tree and options, and refer to the same relations and columns. The
+    /// names that they create may differ.
     func saysTheSame(as other: Definition, ignoring options: Set<String> = []) -> Bool {
         syntax.hasSameTree(as: other.syntax, references: (references, other.references), ignoring: options)
     }
@@ -41,7 +46,7 @@ extension Relation {
         return given.saysTheSame(as: printed, ignoring: options)
     }
 
-    /// Whether its statement would give the same rows if it were new, and were read under these settings.
+    /// Whether the relation's statement would give the same rows if it were run anew under `style`.
     private func meansTheSame(_ stored: Definition, under style: TextStyle, _ catalog: Catalog) -> Bool {
         switch stored.syntax.body {
         case .table(let table):
@@ -57,10 +62,11 @@ extension Relation {
         }
     }
 
-    /// The statement that makes it again with the search path `public`. It is the user's own text where that will do.
+    /// Returns a statement that creates the relation again under the search path `public`. This is the user's own text,
+    /// unless constraints or the names of inputs require a printed one.
     package func statementForRelease(in catalog: Catalog) -> String {
         let written: DefinitionSyntax? = schema != nil || kind == .sink ? DefinitionSyntax(statement) : nil
-        // Those that it was written with may have been dropped since.
+        // The constraints that the statement was written with may have been dropped since.
         let hadConstraints: Bool = written?.table?.constraints.contains { $0.constraint.kind != .primaryKey } == true
         guard constraints == nil, !hadConstraints, namesItsInputs(written, in: catalog) else {
             return DefinitionPrinter(self, catalog).presentStatement

@@ -1,11 +1,11 @@
 internal import Dataflow
 
-/// Views, functions, expectations and alerts whose table gets other columns. As in PostgreSQL, each goes on with the same columns,
-/// and its results keep their names.
+/// Rewrites the statements of views, functions, expectations and alerts when a table that they read gets other columns.
+/// As in PostgreSQL, each reader goes on with the same columns, and its results keep their names.
 extension Relation {
     /// Whether its query depends on the column of a table with this index.
     func uses(column index: Int, of table: Relation, in catalog: Catalog) -> Bool {
-        // An alert that fails already has nothing to lose. Of a view that cannot be bound here, nothing is known.
+        // An alert that fails already has nothing to lose. A view that cannot be bound here might use any column.
         guard let definition: Definition = presentDefinition(in: catalog) else { return alert == nil }
         return definition.references.usedColumns(of: table.id).contains(index)
     }

@@ -2,8 +2,9 @@ internal import Dataflow
 
 /// A CREATE statement after binding: its tree, what its names stand for, and the settings under which it was read.
 ///
-/// The catalog stores only the text and the settings, and this value comes from binding them again. Whatever renames, drops or
-/// compares asks it, and never looks at the words of the text. See `docs/decisions/0122-definitions.md`.
+/// The catalog stores only the text and the settings, and this value comes from binding them again. All code that
+/// renames, drops or compares definitions uses this value, and never looks at the words of the text. See
+/// `docs/decisions/0122-definitions.md`.
 struct Definition {
     let syntax: DefinitionSyntax
     /// The time zone and the date style. The search path has done its work once the names are resolved.

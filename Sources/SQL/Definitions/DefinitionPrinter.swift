@@ -1,6 +1,7 @@
 package import Dataflow
 
-/// Writes the statements that make a relation as it is now. They are the user's own text, with today's names and settings.
+/// Prints the SQL statements that would create a relation as it is now. The stored statement may be out of date after a
+/// rename or an ALTER, so the printer takes the user's own text and puts in the present names and settings.
 struct DefinitionPrinter {
     private let relation: Relation
     private let catalog: Catalog

@@ -1,6 +1,7 @@
 internal import Dataflow
 
-/// A function may have its query in a string. References and edits then concern the value of that string.
+/// Lets the code that edits definitions work on a function whose body is a quoted string. References and edits then
+/// concern the value of that string, and the edited body is quoted again.
 extension DefinitionSyntax {
     private var quotedBody: (range: Range<Int>, start: Int, text: String)? {
         guard case .function(let function) = body else { return nil }

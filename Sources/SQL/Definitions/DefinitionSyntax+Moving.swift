@@ -1,5 +1,8 @@
 internal import Dataflow
 
+// Rewrites a CREATE statement so that the relations which it names lie in another schema. The rest of the user's text
+// stays as it was written.
+
 extension DefinitionSyntax {
     /// The statement in which these names have another schema, wherever they are written with one.
     package func text(moving names: Set<String>, to schema: String) -> String {

@@ -1,6 +1,7 @@
 internal import Dataflow
 
-/// The tree of a CREATE statement. No name in it is resolved yet, so it needs no catalog.
+/// The syntax tree of a CREATE statement, together with its text. No name in the tree is resolved yet, so statements
+/// can be inspected, ordered and compared without a catalog.
 package struct DefinitionSyntax {
     enum Body {
         case table(CreateTableSyntax)
@@ -25,7 +26,7 @@ package struct DefinitionSyntax {
         }
     }
 
-    /// Call it on a compiler's thread.
+    /// Parses the statement. Call this on a compiler's thread, which has a deep stack.
     init(parsing statement: String) throws(Failure) {
         let refusal = Failure(.internalError, "the stored statement is not a CREATE statement")
         guard let written = CreateHeader(statement) else { throw refusal }

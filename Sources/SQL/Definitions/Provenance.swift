@@ -1,9 +1,11 @@
 internal import Dataflow
 
-/// Says where the values of views come from, and which conditions their rows have met.
+/// Works out where the values of views come from, and which conditions their rows have met. ``ViewExposure`` uses this
+/// to check whether a view's new version reveals more than the old one.
 ///
-/// It numbers each value by how it is computed from the *reads* of tables. So aliases, renamed columns and the views in between
-/// make no difference, while the two sides of a self-join do. Equal numbers stand for equal values, also across views.
+/// A *read* is one occurrence of a table in a query. Each value gets a number according to how it is computed from the
+/// reads. So aliases, renamed columns and the views in between make no difference, while the two sides of a self-join
+/// do. Equal numbers stand for equal values, also across views.
 struct Provenance {
     /// One way from tables into a view. Each branch of a union is another.
     struct Path {
@@ -79,12 +81,12 @@ struct Provenance {
     private var numbers: [Term: Int] = [:]
     /// For each term, the reads that it depends on in any way.
     private(set) var reads: [Set<Int>] = []
-    /// For each term, what it shows.
+    /// For each term, the table columns that it reveals, and how plainly.
     private(set) var origins: [[Origin: Exposure]] = []
     private var catalog = Catalog()
     private var plans: [RelationID: Plan] = [:]
 
-    /// Each call gives the view reads of its own.
+    /// Returns the paths from tables into a view. Each call gives the view reads of its own.
     mutating func paths(of view: Relation, in catalog: Catalog) throws(Failure) -> [Path] {
         self.catalog = catalog
         self.catalog.refusal = nil

@@ -1,5 +1,8 @@
 internal import Dataflow
 
+// Records which relations and columns the names in a CREATE statement refer to, and where these names stand in the
+// text. Renames, drops and comparisons of definitions rely on this record instead of searching the text for words.
+
 /// A column of a relation, as one mention of that relation in a query gives it. The two sides of a self-join have different ones.
 struct ColumnOrigin: Hashable, Sendable {
     /// The location of the relation's name. It is a key of ``References/reads``.

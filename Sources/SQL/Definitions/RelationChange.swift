@@ -1,6 +1,7 @@
 package import Dataflow
 
-/// The names that a relation and its columns have after a change, as the definitions that read it must know them.
+/// Describes how a relation's columns are renamed, added, dropped or reordered. The statements of the relation's
+/// readers are rewritten from this description, so that they keep their meaning.
 package struct RelationChange {
     struct Column {
         let name: String

@@ -1,6 +1,7 @@
 internal import Dataflow
 
-/// Stored text whose expressions read one row of one relation: a check, a generated column, or the definition of an index.
+/// Finds and renames the columns and types in a stored expression over one row of a relation: a check, a generated
+/// column, or the definition of an index.
 ///
 /// Such an expression has a single scope, so its tree alone says which words are columns, and no catalog is needed.
 struct RowExpression {

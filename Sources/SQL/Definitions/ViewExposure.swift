@@ -1,5 +1,8 @@
 package import Dataflow
 
+// Checks whether replacing a view would show its readers data that the old version hid, as when a filter is removed. A
+// view can serve as access control, so a release must report such a widening.
+
 /// How the new version of a view shows more than the old one.
 package enum Widening: Sendable {
     /// It may have rows, or values of rows, that the old version's conditions keep out.

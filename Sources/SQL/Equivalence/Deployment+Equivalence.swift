@@ -1,6 +1,8 @@
 package import Dataflow
 
-/// What the new version of a view or a sink takes from the former one.
+/// Decides which state the new version of a view or a sink takes over from the former version, so that it need not be
+/// computed again from the log. A new operator can take the state of its *equivalent*, a former operator that gives the
+/// same rows and keeps the same state. Such a new operator is called a *successor*.
 extension Deployment {
     /// Whether it has the same plan as the former version, over versions of the same tables.
     package func hasPlan(of old: Relation, _ catalog: Catalog) -> Bool {
@@ -72,7 +74,7 @@ extension Deployment {
         }
     }
 
-    /// The successors that are neither among the `others` nor behind them.
+    /// Returns the successors that are neither among `others` nor downstream of them.
     private func without(_ others: [GraphNode], _ successors: [GraphNode]) -> [GraphNode] {
         var behind: Set<OperatorID> = Set(others.map(\.id))
         for node in graph.nodes where node.inputs.contains(where: behind.contains) { behind.insert(node.id) }

@@ -1,7 +1,8 @@
 internal import Dataflow
 
-/// A view that joins a table with another primary key must be built again. If a retention has deleted the records of the join's
-/// other side, the former join still has these rows, and can give them to the new one (``ImportPlan``).
+/// Saves a view's history when a table that it joins gets another primary key. The view must then be built again. If a
+/// retention has deleted the records of the join's other side, the former join's state still has these rows, and can
+/// give them to the new join (``ImportPlan``).
 extension Deployment {
     /// The same view, whose joins read the filters and projections of the former version's joins. nil if none can.
     func borrowingJoinInputs(from old: Relation, _ catalog: Catalog) -> Deployment? {

@@ -1,7 +1,8 @@
 package import Dataflow
 
-/// Finds the operators of a relation's former version that give the same rows as those of its new version. A new operator
-/// that also keeps the same state is the *equivalent* of the former one. ``OperatorKind/match(_:over:)`` has the rule of each kind.
+/// Finds the operators of a relation's former version that give the same rows as those of its new version, so that the
+/// new version can take over their state instead of replaying the log. A new operator that also keeps the same state is
+/// the *equivalent* of the former one. ``OperatorKind/match(_:over:)`` has the rule of each kind.
 package struct OperatorEquivalence {
     /// How the rows of a new operator relate to those of a former one.
     private struct Similarity {
@@ -226,7 +227,7 @@ package struct OperatorEquivalence {
         }
     }
 
-    /// The same for such projections of the former version.
+    /// Adds the similarities that result from projections which only the former version has.
     private func withFormerProjections(_ given: [OperatorID: Similarity], of node: GraphNode) -> [OperatorID:
         Similarity]
     {

@@ -1,5 +1,8 @@
 internal import Dataflow
 
+// The step of compiling a view's new version that chooses where its state comes from. It prefers the former version's
+// state to a replay of the log, and tries further sources if the log has lost records that a replay would need.
+
 extension ViewBinder {
     /// Lets a view's new version take the state of the former one. Returns the shared operators that it must not share, and
     /// then the view has to be planned again.

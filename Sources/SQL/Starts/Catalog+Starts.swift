@@ -1,5 +1,9 @@
 package import Dataflow
 
+// Compiles a view that changes *from now on*: the earlier records keep the results of the old query, and only later
+// records get the new one. Each such change is a *start*. This file merges the view's versions into one plan, lets that
+// plan take over the old state, and tells the user whether such a change is possible.
+
 /// Whether a view that would lose history can change from now on instead.
 package enum StartOffer: Sendable {
     /// The ids to accept, and what cannot be carried over, in whole sentences.
@@ -228,7 +232,7 @@ extension Catalog {
         }
         guard !below.isEmpty else { return startOffer(for: new, named: name, after: old) }
         var all: Set<String> = []
-        // The others would only pass on the offers of those that read none of them.
+        // Only the lowest views are asked. A view that reads one of them would only pass on its offer.
         let inputs: [RelationID] = below.compactMap(\.new?.id)
         let readers: Set<RelationID> = state.dependents(of: Set(inputs.flatMap(state.readers(of:))))
         for member in below where member.new?.id.map(readers.contains) != true {

@@ -1,6 +1,7 @@
 internal import Dataflow
 
-/// Tells a user which operator keeps two versions of a view from being merged, and why.
+/// Explains to a user why a view cannot change from now on. Such a change merges the old and the new query into one
+/// plan, and this extension names the operator that prevents the merge.
 extension Plan {
     /// The lowest operator with state in which this version differs from the former one. The text completes "…, because".
     /// nil if the two differ only in what a merge can choose for each row.
