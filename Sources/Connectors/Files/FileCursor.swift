@@ -5,6 +5,10 @@ internal import Glibc
 internal import Log
 internal import Reading
 
+// Cuts a file into records for the file, bucket and API sources. `FileCursor` does the reading, and keeps a
+// `FileFingerprint` (called its *mark*) of everything read so far, so that a source can continue after a restart and
+// notice a file that has changed.
+
 /// A fingerprint of the part of a file that was read. After a restart, it shows whether the file is still the same.
 package struct FileFingerprint: Hashable, Sendable, Codable {
     /// Decompressed bytes up to the end of the last record.
@@ -21,7 +25,7 @@ package struct FileFingerprint: Hashable, Sendable, Codable {
         self.hash = hash
     }
 
-    /// How the hash goes on with each record. Both are stored formats.
+    /// The ways to extend the hash with each record. Both are stored formats.
     enum Hashing {
         /// The hash is computed with ``FileFingerprint/mix(_:)``.
         case folded
@@ -72,14 +76,15 @@ package struct FileFingerprint: Hashable, Sendable, Codable {
 
 /// Reads the records of one file in order, according to its layout.
 ///
-/// Empty lines and lines above the data are not records. In a followed file, a last line without a line end waits for
-/// it. In other files, it is a record. Use it from one thread.
+/// Empty lines and lines above the data are not records. In a followed file, a last line is read only once it has a
+/// line end. In other files, it is a record without one. Use a cursor from one thread only.
 final class FileCursor {
     private let stream: FileStream
     private let reader: any RecordReader
     private let input: FormatInput
     private let isFollowed: Bool
-    /// How the mark's hash is kept up to date. A reader behind an index that hashes does not need it.
+    /// How the mark's hash is kept up to date, or nil for a reader that needs no hash because a ``FileIndex`` computes
+    /// it.
     let hashing: FileFingerprint.Hashing?
     /// How many records at the start are not data.
     private var toSkip: Int
@@ -92,7 +97,8 @@ final class FileCursor {
     private var lastRecord: [UInt8] = []
     /// How many reads in a row have found nothing new.
     private var idleReads = 0
-    /// Whether the text between two JSON documents counts with the second. Otherwise the hash depends on when it is read.
+    /// Whether the text between two JSON documents is hashed with the second document. Otherwise the hash depends on
+    /// when the file is read.
     private let joinsGaps: Bool
     /// Whether the pending bytes are only such a text.
     private var isInGap: Bool = false
@@ -141,8 +147,8 @@ final class FileCursor {
 
     func isUnchanged() throws(ConnectorError) -> Bool { try stream.isUnchanged() }
 
-    /// Reads up to about `bytesMax` bytes or `recordsMax` records, and returns them if `collecting`. Returns none at
-    /// the present end of the file. If the first one is a value, it gets the `key`.
+    /// Reads up to about `bytesMax` bytes or `recordsMax` records, and returns the records if `collecting`. Returns no
+    /// records at the present end of the file. The first record gets `key` as its key, unless it is a deletion.
     func read(bytesMax: Int, recordsMax: Int64, collecting: Bool, key: [UInt8] = []) throws(ConnectorError) -> RecordSet
     {
         var builder = RecordBuilder(input)
@@ -255,7 +261,8 @@ final class FileCursor {
         return isLimited
     }
 
-    /// Takes the complete lines that begin with a brace, up to the first other one. The log holds them as they are.
+    /// A fast path for JSON lines: takes complete lines as long as they begin with a brace. The log holds them as they
+    /// are.
     private func takeObjects(
         _ all: UnsafeRawBufferPointer, _ limit: Int64, _ collecting: Bool, _ bytes: inout [UInt8],
         _ lengths: inout [RecordSet.Lengths]
@@ -308,7 +315,7 @@ final class FileCursor {
                 if case .success(let count) = outcome { used = count }
             }
         }
-        // Many files wait at their end.
+        // The buffer is released, because many files may be waiting at their end.
         if pending.isEmpty { pending = [] }
         return try outcome.get() > 0
     }

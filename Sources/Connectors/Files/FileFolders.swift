@@ -11,7 +11,7 @@ package struct FileFolders: Sendable, Equatable {
     /// Whether the files of secrets may be opened.
     var opensSecrets: Bool = false
 
-    /// - Throws: an error if one of them is not a folder.
+    /// Allows the given folders. Throws if a path is not a folder.
     package init(_ paths: [String]) throws(ConnectorError) {
         var folders: [String] = []
         for path in paths {

@@ -3,11 +3,12 @@ internal import Dataflow
 internal import Log
 internal import Reading
 
-/// The records of files that only grow, as partitions of a topic. A record's number is its offset.
+/// Lets a virtual topic read growing files in place, without copying them into the log. Each file is a partition, and a
+/// record's number in its file is its offset.
 ///
-/// An index runs ahead of the readers and counts records, so that an epoch's end is known before it is read. Every few
-/// megabytes it keeps a mark from which readers can start. After a restart, everything that was read before is compared
-/// with its recorded mark. Use it from one thread.
+/// The index runs ahead of the readers and counts records, so that an epoch's end is known before the epoch is read.
+/// Every few megabytes it keeps a mark from which readers can start. After a restart, everything that was read before
+/// is compared with its recorded mark. Use an index from one thread only.
 final class FileIndex {
     private let opening: TopicOpening
     private let files: TableFiles
@@ -58,7 +59,8 @@ final class FileIndex {
         }
     }
 
-    /// Nodes that do not know these rules do not know that hash: see docs/decisions/0079-hashes-of-files.md.
+    /// The hash follows the table's reading rules, because nodes that lack these rules also lack XXH3: see
+    /// docs/decisions/0079-hashes-of-files.md.
     private var hashing: FileFingerprint.Hashing { files.schema.rules.hashesFilesWithXXH3 ? .xxh3 : .folded }
 
     private func cursor(
@@ -73,7 +75,7 @@ final class FileIndex {
             from: mark)
     }
 
-    /// Says how far the files were read before. It comes before the first scan.
+    /// Sets how far the files were read before a restart. Call it before the first scan.
     func expect(_ marks: [FileFingerprint]) {
         for (number, mark) in zip(partitions.indices, marks) where mark.records > 0 {
             partitions[number].expected = mark

@@ -1,6 +1,7 @@
 internal import Foundation
 
-/// Derives facts about files from their names and the names of their folders.
+/// Derives facts about files from their paths: whether a file is a rotated copy of a log file, and which column values
+/// Hive-style folders such as `day=2026-03-01` give to its rows.
 enum FileNames {
     static func name(_ path: String) -> Substring { path.split(separator: "/").last ?? "" }
 

@@ -1,7 +1,8 @@
 internal import Actors
 package import Dataflow
 
-/// The options of a table with connector `file`.
+/// The parsed options of a table with the connector `file`. The value is hashable so that tables which share a virtual
+/// topic can be checked for reading the files in the same way.
 package struct FileOptions: Hashable, Sendable {
     package var path: String
     package var isFollowed: Bool

@@ -1,6 +1,6 @@
 internal import Glibc
 
-/// Finds the files that match a path with the wildcards `*` or `?`.
+/// Expands the option `path` of a file source, which may have the wildcards `*`, `?` and `**`, into the matching files.
 enum FilePattern {
     static func isWild(_ byte: UInt8) -> Bool { byte == UInt8(ascii: "*") || byte == UInt8(ascii: "?") }
 
@@ -12,7 +12,7 @@ enum FilePattern {
         isPattern(path) ? Set(expanded(path) { matches($0, isStrict: false) ?? [] }).sorted() : [path]
     }
 
-    /// Why files that match may be missing among them. nil if all folders can be read.
+    /// Returns the reason why the list of matching files may be incomplete, or nil if all folders can be read.
     static func obstacle(to path: String) -> String? {
         var obstacle: String?
         let found: [String] = expanded(path) { pattern in
@@ -42,7 +42,7 @@ enum FilePattern {
         return found
     }
 
-    /// nil if it `isStrict`, and a folder cannot be read.
+    /// Calls `glob`. With `isStrict`, it returns nil if a folder cannot be read.
     private static func matches(_ pattern: String, isStrict: Bool) -> [String]? {
         var found = glob_t()
         defer { globfree(&found) }

@@ -4,8 +4,8 @@ internal import FoundationEssentials
 internal import Log
 internal import Reading
 
-/// How far a connector has read one of its files. The positions of all files are recorded with the records that they
-/// cover.
+/// How far a file source has read one of its files, and the hashes by which it recognises the file after a rename or a
+/// rotation. The positions of all files are stored in the log together with the records that they cover.
 struct FilePosition: Codable, Sendable, Equatable {
     var path: String
     var partition: Int
@@ -21,13 +21,13 @@ struct FilePosition: Codable, Sendable, Equatable {
     var inode: UInt64 = 0
     /// The file's layout, or nil if it has not been detected yet.
     var layout: InputLayout?
-    /// Whether the text is no longer at its path. It is remembered, so that a copy of it is recognised.
+    /// Whether the file's text is no longer at its path. The position is kept so that a copy of the text is recognised.
     var isPast = false
-    /// A hash of the option `path` that has found it. nil if it was not kept.
+    /// A hash of the option `path` that has matched the file, or nil if it was not stored.
     var pattern: UInt32?
     /// The path at which the text was found, once it has another.
     var firstPath: String?
-    /// Whether it is read by ``ReadingRules/exact``, which the hashes depend on. nil for no.
+    /// Whether the file is read by ``ReadingRules/exact``, which the hashes depend on. The value nil means no.
     var isExact: Bool?
 
     var id: FoundFile.ID {
@@ -40,7 +40,8 @@ struct FilePosition: Codable, Sendable, Equatable {
         self.partition = partition
     }
 
-    /// A followed path gets other texts over time, and its place in the list changes.
+    /// Identifies the file as the origin of its records. A followed file is identified by its inode and first record,
+    /// because its path gets other texts over time and its index in the list changes.
     func origin(at place: Int, isFollowed: Bool) -> Origin {
         isFollowed ? Origin(name: "\(inode) \(first ?? 0)") : Origin(id: UInt64(place + 1))
     }
@@ -102,8 +103,8 @@ struct RecordSamples: Codable, Sendable, Equatable {
 
     private static let count = 4
 
-    /// The hashes by the numbers of their records, of which so many were read. Empty if two are equal: where lines repeat,
-    /// another text may have the same ones by chance.
+    /// Returns the hashes by record number, given that `total` records were read. The result is empty if two hashes are
+    /// equal, because where lines repeat, another text may have the same lines by chance.
     func byNumber(of total: Int) -> [Int: UInt64] {
         let pairs = Array(zip(0..., first)) + zip((total - last.count)..., last)
         let hashes = Dictionary(pairs) { $1 }

@@ -20,7 +20,8 @@ package final class FileSet {
     private var finished: Set<Int> = []
     /// The followed files that match now.
     private var listing: [FoundFile.ID: FoundFile] = [:]
-    /// How each was listed before it was last read to its end. While it stays so, it need not be open.
+    /// Each file's listing from before it was last read to its end. While the listing stays the same, the file need not
+    /// be open.
     private var whenRead: [FoundFile.ID: FoundFile] = [:]
     /// Files that may be copies, by path.
     private var doubts: [String: SuspectedCopy] = [:]
@@ -34,10 +35,11 @@ package final class FileSet {
     private var marks: OriginMarkers
     private var isAnnounced: Bool = false
     private var hasMarkedEnds: Bool = false
-    /// How many files the last position has that was handed out.
+    /// The number of files in the last position that was handed out.
     private var recordedCount: Int
     private let share: TaskShare
-    /// Followed files of other tasks, by path: how each was when that was found, and when that was.
+    /// The followed files that belong to other tasks, by path, each with its listing and the time at which that was
+    /// found.
     private var foreign: [String: (file: FoundFile, since: ContinuousClock.Instant)] = [:]
 
     /// The most files that are open at once. The process needs most of its descriptors for other things.
@@ -62,7 +64,7 @@ package final class FileSet {
         positions = try FilePosition.decode(recorded)
         recordedCount = positions.count
         self.share = share
-        // A table that goes on with the positions of a dropped one must read as that did.
+        // A table that continues from the positions of a dropped table must read the files as that table did.
         var schema: TableSchema = files.schema
         if positions.contains(where: { $0.isExact == nil }) { schema.rules = schema.rules.beforeExactFiles }
         self.files = TableFiles(schema, format: files.format, in: files.folders)
@@ -120,7 +122,8 @@ package final class FileSet {
                     partition,
                     isMarked || isOneSequence ? records : marks.marked(records, from: origin(place), in: partition)
                 ))
-            // Rows of later files replace those with the same key, or would make earlier ones late. So they must not overtake them.
+            // Rows of later files replace rows with the same key, or would make earlier rows late. So a later file must
+            // not overtake this file.
             if !files.schema.primaryKey.isEmpty || isOneSequence, cursors[place]?.isAtEnd == false { break }
         }
         (step.notes, notes) = (notes, [])
@@ -226,8 +229,8 @@ package final class FileSet {
         }.compactMap(\.self)
     }
 
-    /// Files that are not followed are searched for once for each `path`. Those of a former one keep their positions, in
-    /// case it comes back.
+    /// Lists the files of a source that does not follow them, once for each value of `path`. The files of a former
+    /// `path` keep their positions, in case that value comes back.
     private func listOnce() throws(ConnectorError) {
         guard !isListed else { return }
         if !positions.contains(where: { $0.pattern == pattern }) {
@@ -297,12 +300,14 @@ package final class FileSet {
         forgetPast()
     }
 
-    /// A file that changes may have become another text. That is looked at once a second.
+    /// Whether another task reads the file. A file that changes may have become another text, so it is examined again
+    /// once a second.
     private func isForeign(_ file: FoundFile) -> Bool {
         foreign[file.path].map { $0.file == file || .now - $0.since < .seconds(1) } ?? false
     }
 
-    /// Notices what has happened to the known files. One with a new text is then found like a new file.
+    /// Notices what has happened to the known files. A file with a new text is forgotten, and then found like a new
+    /// file.
     private func followKnown(_ found: [FoundFile]) throws(ConnectorError) {
         var deleted: [Int] = []
         for place in positions.indices where !positions[place].isPast {
@@ -423,9 +428,10 @@ package final class FileSet {
     private struct SuspectedCopy {
         let file: FoundFile
         let first: UInt64
-        /// Which of the texts that it was compared with were gone.
+        /// For each text that the file was compared with, whether that text was gone.
         let gone: [Bool]
-        /// The path of the text that it is a rotation's copy of. It then waits for as long as that holds.
+        /// The path of the file's original, if a rotation has made the copy. The file stays unread for as long as that
+        /// holds.
         var original: String?
         var since: ContinuousClock.Instant = .now
     }
@@ -436,7 +442,8 @@ package final class FileSet {
 
     private func isGone(_ place: Int) -> Bool { positions[place].isPast || listing[positions[place].id] == nil }
 
-    /// The texts that a file may be a copy of. One that comes back to its path after another is new.
+    /// Returns the known texts that a file may be a copy of. A text that comes back to its path after another text is
+    /// new.
     private func originals(of file: FoundFile, first: UInt64) -> [Int] {
         positions.indices.filter { place in
             guard positions[place].first == first, positions[place].mark.records > 0 || !isGone(place) else {
@@ -522,8 +529,9 @@ package final class FileSet {
         return layout
     }
 
-    /// A new text at a path is read from its start, as after a rotation. But if it has the former one's records, somebody
-    /// has edited the file, and these would come twice. With a key, they only replace themselves.
+    /// Throws if a file was edited. A new text at a path is read from its start, as after a rotation. But if it has the
+    /// former text's records, these would come twice. In a table with a key that is harmless, so the user only gets a
+    /// note.
     private func checkNotEdited(_ place: Int, _ layout: InputLayout) throws(ConnectorError) {
         let path = positions[place].path
         let earlier: Int? = (0..<place).last { positions[$0].path == path && positions[$0].mark.records > 0 }
@@ -543,7 +551,8 @@ package final class FileSet {
 
     // MARK: opening
 
-    /// If too many files are open, closes the one that has been at its end for longest. false if all are being read.
+    /// If too many files are open, closes the file that has been at its end for longest. Returns false if all are being
+    /// read.
     private func makeRoom() -> Bool {
         guard cursors.count >= Self.openMax else { return true }
         let resting: [(time: Int, place: Int)] = cursors.keys.compactMap { place in

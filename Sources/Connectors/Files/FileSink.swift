@@ -106,11 +106,11 @@ actor FileSink: SinkTarget {
 
     func publish(_ batch: SinkBatch) throws(ConnectorError) { try publish(batch.record) }
 
-    /// Gives the file its name, unless it has it already.
+    /// Renames the hidden file to its final name, unless that has happened already.
     private func publish(_ record: SinkRecord) throws(ConnectorError) {
         let hidden = hiddenPath(of: record)
         if rename(hidden, path(of: record)) != 0, errno != ENOENT { throw failure("rename", hidden) }
-        // In another folder, a missing file does not mean that it has its name.
+        // A missing hidden file proves that it was renamed only if this is still the same folder.
         try checkFolder()
         try syncFolder()
     }
@@ -141,8 +141,9 @@ actor FileSink: SinkTarget {
         return ConnectorError("cannot \(verb) \"\(failure.path)\": \(failure.reason)")
     }
 
-    /// Removes files that earlier writers prepared but the log did not record. Those of later writers stay, because
-    /// this one may have been replaced while it stood still. So do those that other tasks have prepared for this batch.
+    /// Removes files that earlier writers prepared but the log did not record. The files of later writers stay, because
+    /// this writer may have been replaced while it stood still. So do the files that other tasks have prepared for this
+    /// batch.
     private func removeLeftovers(before record: SinkRecord) {
         for path in FilePattern.files(matching: hiddenStart + "*.part") {
             let number = path.split(separator: ".").dropLast().last.flatMap { Int64($0) }

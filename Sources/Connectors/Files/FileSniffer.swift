@@ -2,7 +2,8 @@ package import Actors
 internal import Dataflow
 package import Reading
 
-/// Examines the beginning of a file.
+/// Detects a file's encoding, format and columns from its beginning, so that a user can create a table over the file
+/// without declaring them. It also recognises binary files, such as spreadsheets, and says what to do with them.
 package enum FileSniffer {
     /// Describes a file. nil if it is empty.
     package static func describe(
@@ -32,7 +33,7 @@ package enum FileSniffer {
         return description
     }
 
-    /// nil unless the file has a schema of its own.
+    /// Describes a file that carries its own schema, such as Avro or Parquet. Returns nil for other files.
     private static func describe(
         packed path: String, in folders: FileFolders, _ options: [String: String]
     ) throws(ConnectorError) -> InputDescription? {

@@ -75,7 +75,7 @@ struct FileSource: DividedSource {
         // A failed try may have left open files at any position, so they are opened again.
         let set: FileSet = try FileSet(
             files, options, partitionCount: writer.partitionCount, recorded: await writer.position, share: writer.share)
-        // When it was last at the end of all files.
+        // The time at which the source was last at the end of all files.
         var caughtUp: ContinuousClock.Instant = .now
         // The first append is small, so that the first rows appear soon.
         var rounds = 1

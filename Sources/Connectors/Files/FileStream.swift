@@ -2,10 +2,11 @@ internal import Actors
 internal import Dataflow
 internal import Glibc
 
-/// The bytes of one file from its start, even while it grows. They are decompressed if the file's first bytes show that
-/// they are compressed. If the file is read as text, they are converted to UTF-8.
+/// Reads the bytes of one file from its start, even while the file grows. It decompresses them if the first bytes show
+/// a compression, converts text to UTF-8, and unpacks formats such as Avro to JSON lines. ``FileCursor`` cuts the
+/// result into records.
 ///
-/// Use it from one thread. `read` blocks on the disk, so it needs a thread of its own (``FileThread``).
+/// Use a stream from one thread only. `read` blocks on the disk, so it needs a thread of its own (``FileThread``).
 final class FileStream {
     let path: String
     private let descriptor: Int32
@@ -141,7 +142,7 @@ final class FileStream {
         if isOpened { return true }
         let start = try bytes(at: 0, count: 4)
         guard !start.isEmpty else { return false }
-        // The rest of a mark may still come.
+        // The rest of a compression's magic number may still come.
         if BodyEncoding.mayBegin(with: start) { return false }
         inflater = BodyEncoding(firstBytesOf: start)?.inflater
         isOpened = true

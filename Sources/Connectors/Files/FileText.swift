@@ -2,7 +2,8 @@ internal import Actors
 internal import Log
 internal import Reading
 
-/// Compares the text of a file with what was read of others, to tell copies and edits from new records.
+/// Compares a file's content with what a source has read before. ``FileSet`` uses these tests to tell a rotated copy or
+/// an edited file, whose records would come twice, from a file with new records.
 struct FileText {
     let path: String
     let files: TableFiles
@@ -20,7 +21,7 @@ struct FileText {
         return cursor.mark.records == 1 ? cursor.mark.hash : nil
     }
 
-    /// Whether the other file begins with all its records.
+    /// Whether the other file begins with all records of this file.
     func isBeginning(of other: FileText) throws(ConnectorError) -> Bool {
         let cursor: FileCursor = try open()
         try cursor.pass(records: .max)
@@ -41,7 +42,7 @@ struct FileText {
         return true
     }
 
-    /// Whether it has a former text's first and last records in their places.
+    /// Whether this file has a former text's first and last records in their places.
     func hasEnds(of former: FilePosition) throws(ConnectorError) -> Bool {
         guard let samples = former.samples?.byNumber(of: Int(former.mark.records)), samples.count > 1 else {
             return false
@@ -61,7 +62,7 @@ struct FileText {
             && (same > 1 || cursor.mark.records >= former.mark.records)
     }
 
-    /// Whether it ends with a former text's last records and begins with other ones, as after `tail`.
+    /// Whether this file ends with a former text's last records and begins with other records, as after `tail`.
     func isEnd(of former: FilePosition) throws(ConnectorError) -> Bool {
         guard let samples: RecordSamples = former.samples, !samples.byNumber(of: Int(former.mark.records)).isEmpty
         else {
@@ -76,7 +77,7 @@ struct FileText {
         return cursor.isAtEnd && own.isEnd(of: samples)
     }
 
-    /// Whether it has most of a former text's records in any order, or mostly such records.
+    /// Whether this file has most of a former text's records in any order, or consists mostly of such records.
     func hasMost(of former: FilePosition) throws(ConnectorError) -> Bool {
         guard let spread = former.spread else { return false }
         var search = SpreadSamples.Search(spread)

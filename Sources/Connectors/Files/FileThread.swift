@@ -3,7 +3,8 @@ internal import Dataflow
 internal import Log
 internal import Reading
 
-/// The thread that reads the files of virtual topics, and holds those that are open.
+/// Does the blocking file reads of virtual topics (tables that read files in place) on a thread of its own, so that no
+/// worker waits for the disk. It holds the ``FileIndex`` of each open topic.
 package actor FileThread {
     private nonisolated let executor: WorkerExecutor
     private let folders: FileFolders

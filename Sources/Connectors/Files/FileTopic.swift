@@ -4,7 +4,8 @@ internal import FoundationEssentials
 internal import Log
 internal import Reading
 
-/// A virtual topic of files that only grow. Each file is a partition.
+/// A virtual topic over files: the table reads the files in place, and the log stores no copy of their records. The
+/// files must only grow, so that a replay gets the same records. Each file is a partition.
 struct FileTopic: ExternalTopic {
     let files: TableFiles
     let options: FileOptions
@@ -47,7 +48,8 @@ struct FileTopic: ExternalTopic {
 
 /// Counts the records of a topic's files. After a restart, each file must begin with what was read before.
 ///
-/// Its memo has a line `bytes records hash layout` for every file. Tables with the first reading rules have no layout.
+/// The *memo*, which is the watcher's stored state, has a line `bytes records hash layout` for every file. Tables with
+/// the first reading rules have no layout.
 private actor FileWatcher: TopicWatcher {
     private let topic: FileTopic
     private let name: String

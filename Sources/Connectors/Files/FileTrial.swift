@@ -3,7 +3,8 @@ internal import Dataflow
 internal import Log
 internal import Reading
 
-/// Reads a file as its description says, and changes the description until no value is refused or changed.
+/// Tests the column types that ``FileSniffer`` has guessed from a file's beginning. It reads the file with these types,
+/// and widens them until no value is refused or changed.
 struct FileTrial {
     let path: String
     let folders: FileFolders

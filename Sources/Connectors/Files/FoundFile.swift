@@ -1,6 +1,7 @@
 internal import Glibc
 
-/// A file as it was when its folder was listed.
+/// A file's identity, size and time, as they were when its folder was listed. A file source compares two such values to
+/// see whether the file has grown, moved or been replaced.
 struct FoundFile: Equatable {
     struct ID: Hashable {
         let device: UInt64

@@ -1,6 +1,9 @@
 internal import CZlib
 internal import CZstd
 
+// Streaming decompression of gzip and Zstandard, through zlib and libzstd. Files, request bodies and brokers' messages
+// share this code, which limits the output so that a small input cannot exhaust the memory.
+
 /// Why bytes cannot be decompressed.
 package struct InflateError: Error, Equatable {
     /// What is wrong. It follows the name of the source in a message.
@@ -24,7 +27,8 @@ package enum BodyEncoding: String, CaseIterable, Sendable {
     private static let zstdMarks: [[UInt8]] =
         [[0x28, 0xB5, 0x2F, 0xFD]] + (0x50...0x5F).map { [$0, 0x2A, 0x4D, 0x18] }
 
-    /// Whether these are only the first bytes of a mark. Bytes that may be a whole text are not.
+    /// Whether `start` is only the beginning of a compression's magic number. Bytes that could be a whole text do not
+    /// count.
     static func mayBegin(with start: [UInt8]) -> Bool {
         start.contains { $0 == 0x1F || $0 >= 0x80 }
             && allCases.flatMap(\.marks).contains { start.count < $0.count && $0.starts(with: start) }
@@ -58,8 +62,8 @@ extension Inflater {
     /// How many bytes are decompressed between two checks of the limit.
     private static var stepBytes: Int { 256 << 10 }
 
-    /// The decompressed bytes. Work and memory stop at `bytesMax` bytes, whatever the input claims. They also stop when
-    /// `mayGrow` has no room for so many bytes.
+    /// Decompresses a whole input. Fails beyond `bytesMax` bytes of output, whatever the input claims, and when
+    /// `mayGrow` refuses the output's next size.
     func inflate(
         _ bytes: [UInt8], named name: String, bytesMax: Int, mayGrow: (_ to: Int) -> Bool = { _ in true }
     ) throws(InflateError) -> [UInt8] {

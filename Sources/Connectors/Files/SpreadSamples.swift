@@ -1,7 +1,8 @@
 internal import Log
 
-/// Hashes of records at even distances in a file. They show whether a new text has most of the old one's records, however
-/// many lines were added, deleted or moved.
+/// Hashes of records at even distances in a followed file. When the file gets a new text, they show whether it has most
+/// of the old text's records, however many lines were added, deleted or moved. So a source can tell an edit from a
+/// rotation.
 struct SpreadSamples: Codable, Sendable, Equatable {
     private var hashes: [UInt32] = []
     /// The distance between two samples, in records.

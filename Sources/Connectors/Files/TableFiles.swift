@@ -2,12 +2,13 @@ internal import Actors
 package import Dataflow
 package import Reading
 
-/// How a table reads files: from which folders, and in which format.
+/// Bundles what is needed to read files for one table: its schema, its format and the allowed folders. The file, bucket
+/// and API sources use it to detect a file's layout and to open a ``FileCursor``.
 package struct TableFiles: Sendable {
     let schema: TableSchema
     let folders: FileFolders
     let format: any RecordFormat
-    /// If the file is a local copy of an object: that one's name.
+    /// The object's name, if the file is a local copy of an object in a bucket.
     var objectName: String?
 
     package init(_ schema: TableSchema, format: any RecordFormat, in folders: FileFolders = .all) {

@@ -1,7 +1,8 @@
 internal import Dataflow
 internal import Reading
 
-/// The rows of an alert as Alertmanager's `POST /api/v2/alerts` takes them: one array in each request.
+/// The sink format that writes the rows of an alert as the body of Prometheus Alertmanager's `POST /api/v2/alerts`: one
+/// JSON array in each request.
 struct AlertmanagerFormat: RecordFormat {
     let description: FormatDescription = FormatDescription(
         name: "alertmanager",
@@ -51,7 +52,7 @@ struct AlertmanagerFormat: RecordFormat {
                 bytes += name.utf8
                 if column.isNull(row) { bytes += "{}".utf8 } else { JSONFormat.append(column, row: row, to: &bytes) }
             }
-            // Without an end, Alertmanager would resolve it after some minutes.
+            // Without an end, Alertmanager would resolve the alert after some minutes.
             let end: String = time(own[3], row) ?? time(own[4], row) ?? "2200-01-01T00:00:00Z"
             if let start: String = time(own[2], row) { bytes += #","startsAt":"\#(start)""#.utf8 }
             bytes += #","endsAt":"\#(end)"}"#.utf8

@@ -1,7 +1,8 @@
 internal import Dataflow
 internal import Reading
 
-/// A whole line or message as the value of one column.
+/// The format `raw`, which parses nothing: each line or message becomes the value of the table's only column. A view
+/// can then take apart data for which there is no format.
 struct RawRecordFormat: RecordFormat {
     let description = FormatDescription(
         name: "raw", help: "Each line or message is the value of the table's only column."

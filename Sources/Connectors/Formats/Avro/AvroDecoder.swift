@@ -3,8 +3,9 @@ internal import CCrypto
 internal import Dataflow
 internal import Reading
 
-/// Writes Avro's binary values as JSON, without building them first. No record can make it use more than
-/// ``SourceDecoder/recordBytesMax`` or nest deeper than ``AvroSchema/depthMax``.
+/// Decodes Avro's binary records straight to JSON text, which is the form in which the log stores them. It builds no
+/// values in between. No record can make the decoder use more than ``SourceDecoder/recordBytesMax`` or nest deeper than
+/// ``AvroSchema/depthMax``.
 final class AvroDecoder: VersionedDecoder {
     let schema: AvroSchema
     /// Whether values are written as Kafka Connect's JSON has them: times as numbers, and bytes in Base64.
@@ -164,7 +165,8 @@ final class AvroDecoder: VersionedDecoder {
         }
     }
 
-    /// Most fields are whole numbers and short texts. Those that follow each other take one append. Returns the next field.
+    /// A fast path that writes consecutive whole numbers and short texts, which most fields are, with one append.
+    /// Returns the index of the first field that it has not written.
     private func appendPlainFields(
         of record: AvroSchema.Node, from first: Int, _ cursor: inout BinaryCursor, to text: inout [UInt8]
     ) throws(RecordRefusal) -> Int {

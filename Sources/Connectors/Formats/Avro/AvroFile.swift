@@ -4,6 +4,9 @@ internal import CZlib
 internal import Dataflow
 internal import Reading
 
+// Reads and writes Avro's object container files, which have a header with the schema and then compressed blocks of
+// records.
+
 /// Reads Avro's container file: a header with the schema, and blocks of records.
 final class AvroFile: Unpacker {
     private var window: PackedWindow

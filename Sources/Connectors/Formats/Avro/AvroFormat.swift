@@ -2,7 +2,8 @@ internal import Actors
 internal import Dataflow
 internal import Reading
 
-/// Avro: container files, and messages with or without a schema registry.
+/// The format `avro` of sources and sinks: container files, and messages with or without a schema registry. This file
+/// declares the format's options, derives a sink's Avro schema from its columns, and encodes its rows.
 struct AvroFormat: SchemaFormat, SchemaWriting, PackedFormat {
     let outbound: OutboundAccess
     let language: SchemaText.Language = .avro

@@ -2,7 +2,8 @@ internal import Actors
 internal import Dataflow
 internal import Reading
 
-/// Debezium's changes in Avro. Each becomes the JSON that Debezium would have sent with its schema, so both forms mean
+/// The format `debezium_avro`: database changes that Debezium has encoded in Avro. Each message is converted to the
+/// JSON that Debezium would have sent with its schema, and then read by ``DebeziumRecordFormat``, so both forms mean
 /// the same.
 struct DebeziumAvroFormat: SchemaFormat, SchemaWriting {
     let outbound: OutboundAccess

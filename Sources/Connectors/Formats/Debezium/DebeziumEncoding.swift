@@ -1,7 +1,7 @@
 internal import Dataflow
 
-/// How Debezium has written the values of a field, as the schema in the record says. For an array, this is about
-/// its elements.
+/// How Debezium has encoded the values of a field, such as a date as days since 1970, according to the schema in the
+/// record. ``DebeziumValues`` needs this to decode the values. For an array, the encoding is that of its elements.
 enum DebeziumEncoding: Equatable {
     /// There is no schema, so the column's type decides.
     case unknown

@@ -1,8 +1,8 @@
 package import Dataflow
 package import Reading
 
-/// Changes of a database's rows in Debezium's JSON: `{"before": row, "after": row, "op": "c", …}`, by itself or as
-/// `payload` beside a `schema`.
+/// The format `debezium`, which reads and writes changes of a database's rows in Debezium's JSON: `{"before": row,
+/// "after": row, "op": "c", …}`, by itself or as `payload` beside a `schema`.
 package struct DebeziumRecordFormat: RecordFormat {
     package let description = FormatDescription(
         name: "debezium", help: "Changes of rows in [Debezium's JSON](input.md#debezium), with or without a schema.",
@@ -83,8 +83,8 @@ private final class DebeziumReader: RecordReader {
         }
     }
 
-    /// What Kafka Connect has put beside a schema into the object that was read last. A row may have a column
-    /// `payload`, too.
+    /// The schema and the payload, if the object that was read last is Kafka Connect's wrapper. Both must be its only
+    /// fields, because a row may have a column `payload`, too.
     private var wrapped: (schema: Bytes, payload: Bytes)? {
         guard fields.fields.count == 2, let schema = fields["schema"], let payload = fields["payload"] else {
             return nil

@@ -121,7 +121,7 @@ final class DebeziumRows {
     /// Returns a field's value, or nil if the record does not have the value.
     private func available(_ field: JSONFields.Field, _ before: UnsafeRawBufferPointer?) -> UnsafeRawBufferPointer? {
         guard Self.isMark(field.value) else { return field.value }
-        // A row before that has only the key has NULL in the other columns, and a large value is not NULL.
+        // If `before` has only the key, its other columns are NULL, and a large value is never NULL.
         if let before, former.read(before), let old = former.fields.first(where: { $0.name.elementsEqual(field.name) }),
             !Self.isMark(old.value), old.value.count > 4
         {

@@ -1,7 +1,8 @@
 internal import Dataflow
 internal import Reading
 
-/// Rewrites Debezium's values as the JSON that a column reads. What needs no decoding stays as it is.
+/// Decodes single values from Debezium's encodings, such as Base64 decimals and times as numbers, into the JSON that a
+/// column reads. A value that needs no decoding stays as it is.
 struct DebeziumValues {
     typealias Bytes = UnsafeRawBufferPointer
 
@@ -248,7 +249,7 @@ struct DebeziumValues {
         try Self.append(decimal: &decoded, scale: scale, to: &text)
     }
 
-    /// Appends the number with this two's complement, which is used up.
+    /// Appends the decimal number whose big-endian two's complement is in `decoded`. The call overwrites that array.
     static func append(decimal decoded: inout [UInt8], scale given: Int, to text: inout [UInt8]) throws(RecordRefusal) {
         guard (1...Self.decimalBytesMax).contains(decoded.count), given.magnitude <= Self.scaleMax else {
             throw RecordRefusal("a number of \(decoded.count) bytes with the scale \(given) is out of range")

@@ -2,7 +2,8 @@ internal import Actors
 internal import Dataflow
 internal import Reading
 
-/// Protobuf: messages with or without a schema registry, and files in which each follows its length.
+/// The format `protobuf` of sources and sinks: messages with or without a schema registry, and files in which each
+/// message follows its length.
 struct ProtobufFormat: SchemaFormat, SchemaWriting, PackedFormat {
     let outbound: OutboundAccess
     let language: SchemaText.Language = .protobuf

@@ -2,7 +2,8 @@ internal import Actors
 internal import Dataflow
 internal import Reading
 
-/// Which field of a message each column of a sink goes to.
+/// Writes a sink's rows as Protobuf messages. The layout matches each column to a field of the message type, checks
+/// that the field can hold the column's values, and generates a schema if the sink names none.
 struct ProtobufLayout: RowLayout {
     fileprivate enum Encoding: Sendable { case varint, zigzag, fixed32, fixed64, float, double, text, bytes, timestamp }
 

@@ -3,7 +3,7 @@ internal import CProtobuf
 internal import Dataflow
 internal import Reading
 
-/// A compiled `.proto` file, and the type of its messages.
+/// A `.proto` schema, compiled at run time by the Protobuf library, which decodes messages of one of its types to JSON.
 final class ProtobufSchema: VersionedDecoder {
     private let own: OpaquePointer = dp_proto_new()
     private let isRegistered: Bool
@@ -21,8 +21,10 @@ final class ProtobufSchema: VersionedDecoder {
     /// Limits on nesting and on imports, because the library's parser has no limit of its own.
     private static let (depthMax, importsMax): (Int, Int) = (30, 200)
 
-    /// - Parameter message: the type's name. nil for the first one.
-    /// - Parameter load: gives the text of a file that it imports.
+    /// Compiles a schema.
+    ///
+    /// - Parameter message: the name of the message type, or nil for the schema's first type.
+    /// - Parameter load: returns the text of a file that the schema imports.
     init(
         _ schema: SchemaText, message: String?, isRegistered: Bool,
         load: (String) throws(ConnectorError) -> String?

@@ -1,6 +1,9 @@
 internal import Dataflow
 internal import Reading
 
+// The primitives that the Avro and Protobuf code shares: reading and writing variable-length integers and counted
+// bytes, and the error for a record that cannot be decoded.
+
 /// Why a record becomes a dead letter.
 struct RecordRefusal: CursorError {
     let message: String

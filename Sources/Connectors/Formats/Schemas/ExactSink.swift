@@ -2,6 +2,9 @@ internal import Actors
 internal import Dataflow
 internal import Reading
 
+// Implements the sink option `exact`. Avro, Protobuf and Parquet cannot hold every SQL value (a numeric NaN, for
+// example), so by default a sink stops instead of writing a changed value.
+
 extension ConnectorOption {
     static let exact: ConnectorOption = ConnectorOption(
         "exact", .boolean, "Whether the sink stops at a value that the format cannot hold. If not, it is changed.",

@@ -2,6 +2,9 @@ internal import Actors
 internal import Dataflow
 internal import Reading
 
+// Keeps a source's columns filled when producers rename fields in an Avro or Protobuf schema. The versions of the
+// schema in the registry show which fields are the same, and the decoded messages get the names that the table knows.
+
 /// A field of a message, with what stays the same when a later schema gives the field another name.
 struct SchemaField {
     let name: String

@@ -2,7 +2,8 @@ internal import Actors
 internal import Dataflow
 internal import Reading
 
-/// JSON behind the prefix of a schema registry. Reading needs no schema, but finding the columns does.
+/// The format `json_schema`: JSON messages that begin with the id of a JSON Schema in a schema registry. Reading a
+/// message needs no schema. The schema serves to find a source's columns, and a sink registers one for its rows.
 struct JSONSchemaFormat: SchemaWriting, DescribedFormat {
     let outbound: OutboundAccess
     let description: FormatDescription = FormatDescription(

@@ -68,9 +68,9 @@ struct PackedWindow {
 
     var isEmpty: Bool { used == bytes.count }
 
-    /// What `parse` makes of the next bytes, which are then used up. nil if the input does not have enough yet.
+    /// Parses the next bytes and consumes them. Returns nil if the input does not have enough bytes yet.
     ///
-    /// - Parameter parse: if it needs more, it throws a refusal that `isCut`.
+    /// - Parameter parse: throws a refusal with `isCut` set if it needs more bytes.
     mutating func take<Value>(_ parse: (inout BinaryCursor) throws -> Value) throws(ConnectorError) -> Value? {
         while true {
             do {

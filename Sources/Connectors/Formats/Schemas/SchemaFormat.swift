@@ -3,6 +3,10 @@ package import Dataflow
 internal import Log
 internal import Reading
 
+// The reading side that Avro and Protobuf share. Their messages can be decoded only with a schema, so this code fetches
+// schemas from a registry or from the table's options, turns messages into JSON, and derives columns and their changes
+// from the schemas.
+
 /// A format whose messages can be read only with their schema: the table's own, or the one that each names in a registry.
 protocol SchemaFormat: DescribedFormat {
     var outbound: OutboundAccess { get }
@@ -72,8 +76,9 @@ extension SchemaFormat {
         return FoundColumns(found, key: key.map(\.name))
     }
 
-    /// A user may read a field as another type, or fill a column in another way. So only those columns count that an earlier schema
-    /// had as they are. The log has all fields of all messages, so nothing needs to wait.
+    /// Returns how the registry's newest schema differs from the table. A user may read a field as another type, or
+    /// fill a column in another way, so only the columns that fitted an earlier schema are checked. The log has all
+    /// fields of all messages, so no change stops the table.
     func changes(of table: TableSchema) async throws(ConnectorError) -> [SchemaChange] {
         let history: [SchemaVersion] =
             try await SchemaRegistry(table.options, outbound)?.history(
@@ -102,7 +107,7 @@ extension SchemaFormat {
                 changes.append(SchemaChange(column.isWider(than: own) ? .widened : .retyped, column))
             }
         }
-        // Otherwise it is the schema of other messages.
+        // A schema that has none of the table's columns belongs to other messages.
         guard table.use?.follows == true, table.columns.contains(where: { field(of: $0, in: newest) != nil }) else {
             return changes
         }
@@ -202,7 +207,7 @@ final class SchemaReader: FetchingReader {
         return if case .success = decoders[id] { true } else { false }
     }
 
-    /// A failure here is none of a record, so the task tries again.
+    /// Fetches the schemas that the messages name. A failure here is no fault of a record, so the task tries again.
     func fetch(for messages: RecordSet) async throws(ConnectorError) {
         guard let registry else {
             guard decoders.isEmpty, let schema: SchemaText = try format.ownSchema(table.options) else { return }
@@ -232,7 +237,7 @@ final class SchemaReader: FetchingReader {
     ) async throws(ConnectorError) {
         var names: FieldNames?
         for id in ids {
-            // One that was missing may be there by now.
+            // A schema that was missing may be there by now.
             if case .success = decoders[id] { continue }
             guard let schema: SchemaText = try await registry.schema(id) else {
                 decoders[id] = .failure(RecordRefusal("the schema registry has no schema \(id)"))

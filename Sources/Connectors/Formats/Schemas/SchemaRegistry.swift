@@ -6,14 +6,17 @@ internal import NIOCore
 internal import NIOHTTP1
 internal import Synchronization
 
+// A client for a schema registry with Confluent's HTTP interface. Kafka messages in Avro or Protobuf carry only the id
+// of their schema, so sources fetch schemas here, and sinks register theirs.
+
 /// A schema as its author wrote it.
 struct SchemaText: Sendable {
-    /// By the registry's names.
+    /// The language of a schema. The raw values are the registry's names.
     enum Language: String, Sendable { case avro = "AVRO", protobuf = "PROTOBUF", json = "JSON" }
 
     var language: Language
     var text: String
-    /// The schemas that it names, each before those that need it.
+    /// The schemas that this schema refers to, each before the schemas that need it.
     var references: [(name: String, text: String)] = []
 }
 
@@ -41,7 +44,7 @@ struct SchemaRegistry: Sendable {
     private static let known: Mutex<(schemas: [String: SchemaText], bytes: Int)> = Mutex(([:], 0))
     private static let knownBytesMax: Int = 16 << 20
 
-    /// nil if the options name none.
+    /// Returns nil if the options name no registry.
     init?(_ options: [String: String], _ outbound: OutboundAccess) {
         guard let url: String = options["schema_registry"] else { return nil }
         self.url = url.hasSuffix("/") ? String(url.dropLast()) : url
@@ -84,7 +87,7 @@ struct SchemaRegistry: Sendable {
         let message: String?
     }
 
-    /// nil if the registry says that there is none.
+    /// Returns the schema with this id, or nil if the registry has none.
     func schema(_ id: Int32) async throws(ConnectorError) -> SchemaText? {
         try await knownSchema(at: "schemas/ids/\(id)")
     }

@@ -3,6 +3,10 @@ internal import Dataflow
 internal import Reading
 internal import Synchronization
 
+// The writing side that the formats with schemas share. It maps a sink's columns to the types that Avro, Protobuf and
+// Parquet have in common, and wraps a sink so that its schemas are built and registered before the first row is
+// written.
+
 /// A column of a sink, in the terms that Avro, Protobuf and Parquet have in common.
 struct SinkField: Sendable {
     /// The shim of Parquet knows them by these letters.
@@ -132,7 +136,7 @@ struct SchemaSink: SinkTarget {
         var prefix: [UInt8] = []
     }
 
-    /// The format as the target has it.
+    /// The format that the wrapped target writes with. It can make writers only once the schemas are registered.
     final class Format: RecordFormat {
         let description: FormatDescription
         let schemas: Mutex<(value: Written, key: Written?)?> = Mutex(nil)
