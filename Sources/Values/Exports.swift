@@ -1,2 +1,2 @@
-// Formats of values are read with its cursor.
+// Every module that imports Values also gets Binary, because binary formats of values are read with its `ByteCursor`.
 @_exported public import Binary

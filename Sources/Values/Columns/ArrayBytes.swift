@@ -19,13 +19,13 @@ package struct ArrayBytes {
     package let count: Int
     /// The number of dimensions, which is 0 for an empty array.
     package let dimensionCount: Int
-    /// nil of one dimension that begins at 1.
+    /// The lengths of the dimensions. This is nil for a one-dimensional array whose first index is 1.
     private let lengths: UnsafeRawPointer?
     /// Whether a dimension's first index is not 1.
     let hasStarts: Bool
     private let validity: UnsafeRawPointer?
     private let values: UnsafeRawPointer
-    /// 0 for elements without a fixed size.
+    /// The size of an element in bytes, or 0 if the elements have no fixed size.
     private let size: Int
 
     private static let nullFlag: UInt32 = 1 << 31
@@ -60,7 +60,7 @@ package struct ArrayBytes {
 
     package var hasSeveralDimensions: Bool { dimensionCount > 1 }
 
-    /// Whether the count alone does not tell the ``shape``.
+    /// Whether the array stores its ``shape``, because it has several dimensions or a first index other than 1.
     package var hasShape: Bool { lengths != nil }
 
     /// The length of a dimension. They are counted from 1. nil if there is no such dimension.
@@ -241,7 +241,7 @@ extension RowFailure {
 }
 
 extension ArrayBytes {
-    /// The indices of a dimension. They must be integers, and so must the one behind the last.
+    /// Returns the indices of a dimension. Throws unless `start` and `start + count` fit into an `Int32`.
     package static func indices(from start: Int, count: Int) throws(RowFailure) -> Range<Int> {
         guard Int32(exactly: start) != nil, start + count <= Int32.max else {
             throw RowFailure(.programLimitExceeded, "array lower bound is too large: \(start)")

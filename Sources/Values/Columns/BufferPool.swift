@@ -16,7 +16,8 @@ package final class BufferPool {
         private var free: ContiguousArray<ColumnBuffer> = []
 
         private static var ringCount: Int { 32 }
-        /// Beyond this, a buffer that is still in use is left to its holder.
+        /// The most bytes that `held` and `free` track. Beyond this limit, the pool gives up a buffer that is still in
+        /// use.
         private static var heldBytesMax: Int { 256 << 10 }
 
         init(bytes: Int) { self.bytes = bytes }
@@ -47,12 +48,12 @@ package final class BufferPool {
     private var medium = Pool(bytes: 256)
     private var long = Pool(bytes: BufferPool.bytesMax)
 
-    /// Arrays that batches may still have, the newest last.
+    /// The arrays of columns that batches may still be using, the newest last.
     private var lent: [[Column]] = []
     /// Empty arrays that keep their capacity.
     private var spare: [[Column]] = []
 
-    /// Limits for what `lent` keeps alive.
+    /// The limits for small batches, which bound the memory that `lent` keeps alive.
     fileprivate static var rowsMax: Int { 64 }
     private static var textBytesMax: Int { 16 << 10 }
     private static var arraysMax: Int { 1024 }
@@ -68,7 +69,7 @@ package final class BufferPool {
     }
 
     fileprivate func list(_ count: Int, _ make: (Int) -> Column) -> [Column] {
-        // Most batches end with the call that has made them.
+        // Most batches are released by the call that made them, so the newest arrays are the likeliest to be free.
         var columns: [Column] = takeUnshared(from: max(lent.count - 4, 0)) ?? spare.popLast() ?? []
         columns.reserveCapacity(count)
         var textBytes: Int = 0
@@ -83,7 +84,7 @@ package final class BufferPool {
 
     /// Takes back the arrays and buffers of all batches that have ended.
     ///
-    /// - Parameter givesUpRest: the others stay with their holders for good.
+    /// - Parameter givesUpRest: whether the pool stops tracking the arrays and held buffers that are still in use.
     @inline(never)
     package func reclaim(givesUpRest: Bool) {
         var inUse: Int = lent.count
@@ -100,7 +101,7 @@ package final class BufferPool {
         long.reclaim(givesUpRest: givesUpRest)
     }
 
-    /// The newest array from this place on that no batch has any more, emptied.
+    /// Removes and empties the newest array of `lent`, from index `first` on, that no batch uses any more.
     private func takeUnshared(from first: Int) -> [Column]? {
         let isFound: Bool = lent.withUnsafeMutableBufferPointer { lent in
             for place in (first..<lent.count).reversed() where Self.isUnshared(&lent[place]) {
@@ -126,7 +127,8 @@ package final class BufferPool {
 }
 
 extension Column {
-    /// The columns of a batch. If it has few `rows`, an operator gets an array of ``BufferPool``, so changing that copies it.
+    /// Builds the array of a batch's columns. For few `rows`, the array comes from the thread's ``BufferPool``. The
+    /// pool keeps a reference to the array, so changing the array copies it.
     @inline(never)
     package static func list(_ count: Int, rows: Int, _ make: (_ index: Int) -> Column) -> [Column] {
         guard count > 0, rows <= BufferPool.rowsMax else { return (0..<count).map(make) }

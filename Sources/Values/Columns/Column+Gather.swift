@@ -1,3 +1,6 @@
+// Makes new columns from the rows of existing ones: by picking rows by index, by concatenating columns, or by choosing
+// a column for each row. Columns are immutable, so this is how operators filter, reorder and combine rows.
+
 extension Column {
     /// The rows at `indices`, in that order. An index may be repeated.
     package func gather(_ indices: UnsafeBufferPointer<Int32>) -> Column {

@@ -1,6 +1,8 @@
-/// Numerics that are not narrow. See ``Decimal``.
+/// Keeps the wide numbers of a `numeric` column alive. A wide number is too large for a ``Decimal``'s 38 digits, so the
+/// value only points to a separate block of digits. A column must own the blocks that its values point to.
 extension Column {
-    /// Returns the column with its own copies of the blocks of all wide numbers, which may lie anywhere until then.
+    /// Returns the column with its own copies of the blocks of all wide numbers. Before the call, others may own the
+    /// blocks.
     package func owningWides() -> Column {
         guard type == .numeric else { return self }
         return withValues(as: Decimal.self) { source in

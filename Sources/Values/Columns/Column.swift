@@ -62,7 +62,7 @@ package struct Column: Sendable {
         return !validity.isValid(row)
     }
 
-    /// The same values, also with NULL in rows that are not in `validity`.
+    /// Returns the same values, with NULL also in each row that `other` marks as NULL.
     package func masked(by other: Validity?) -> Column {
         guard let other else { return self }
         return Column(

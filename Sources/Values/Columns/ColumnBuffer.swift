@@ -1,23 +1,24 @@
 /// A block of raw memory that columns share. It is aligned to 16 bytes, and to 64 unless it is small.
 ///
-/// Its creator fills it. While a ``Column`` holds it, it never changes.
+/// The creator fills the buffer. While a ``Column`` holds the buffer, its bytes never change.
 // SAFETY: only its creator writes the memory and the properties, before the buffer is shared. So threads may read it at
 // once. `BufferPool` hands it to the next creator only when nobody else has a reference.
 package final class ColumnBuffer: Reusable, @unchecked Sendable {
     package let base: UnsafeMutableRawPointer
     /// How many bytes may be used.
     @exclusivity(unchecked) package internal(set) var capacity: Int
-    /// In the buffers of an ``UnreadColumn``, for how many rows they suffice. Otherwise 0.
+    /// The number of rows that the buffer can serve, if it belongs to an ``UnreadColumn``. Otherwise 0.
     @exclusivity(unchecked) var unreadRows: Int = 0
-    /// Whose memory it is. nil if it is its own.
+    /// The object that owns the memory, or nil if the buffer has allocated the memory itself.
     private let owner: AnyObject?
 
-    /// Memory that stays as it is for as long as `owner` lives.
+    /// Wraps memory that `owner` keeps valid and unchanged for as long as `owner` lives.
     package init(_ memory: UnsafeMutableRawPointer, capacity: Int, owner: AnyObject) {
         (base, self.capacity, self.owner) = (memory, capacity, owner)
     }
 
-    /// Has `capacity` bytes that are not initialised.
+    /// Creates a buffer of `capacity` uninitialised bytes. A small buffer comes from the thread's pool, if there is
+    /// one.
     @inline(never)
     package convenience init(capacity: Int) {
         let kept: ColumnBuffer? = capacity <= BufferPool.bytesMax ? LargeBuffers.withSmall { $0.take(capacity) } : nil
@@ -51,7 +52,7 @@ package struct Validity: Sendable {
                 var bits: UInt64 = 0
                 let start = word * 64
                 let end = min(start + 64, count)
-                // Without a branch, which NULLs at random places would mislead.
+                // The loop avoids a branch, which the CPU would mispredict when NULLs lie at random positions.
                 for row in start..<end { bits |= (isValid(row) ? 1 : 0) &<< UInt64(truncatingIfNeeded: row) }
                 words[word] = bits
             }

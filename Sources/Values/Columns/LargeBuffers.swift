@@ -19,25 +19,26 @@ package final class LargeBuffers {
 
     private var entries: [Entry] = []
 
-    /// Where small buffers come from while it counts.
+    /// The pool that supplies the thread's small buffers during ``counting(_:)``.
     let small: BufferPool?
 
     package init(small: BufferPool? = nil) { self.small = small }
 
-    /// The one that counts on this thread.
+    /// The counter whose ``counting(_:)`` is running on this thread.
     static var current: LargeBuffers? {
         pthread_getspecific(key).map { Unmanaged.fromOpaque($0).takeUnretainedValue() }
     }
 
-    /// Gives this thread's small buffers to `body`, without counting a reference. nil if it has none.
+    /// Passes this thread's pool of small buffers to `body`, without reference counting. Returns nil if there is no
+    /// pool.
     @inline(__always)
     static func withSmall<Value>(_ body: (BufferPool) -> Value) -> Value? {
         guard let current: UnsafeMutableRawPointer = pthread_getspecific(key) else { return nil }
-        // SAFETY: `counting` keeps it alive for as long as it is set.
+        // SAFETY: `counting` keeps the counter alive for as long as the thread's key points to it.
         return Unmanaged<LargeBuffers>.fromOpaque(current)._withUnsafeGuaranteedRef { $0.small.map(body) }
     }
 
-    /// The bytes of those that still exist.
+    /// The total size of the counted buffers that still exist.
     package var byteCount: Int { entries.reduce(0) { $0 + ($1.buffer?.capacity ?? 0) } }
 
     /// Counts the buffers that this thread makes within `body`.

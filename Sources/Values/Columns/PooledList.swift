@@ -1,6 +1,7 @@
-/// A list of plain values that grows in a ``ColumnBuffer``. So within an operator, a short one allocates nothing.
+/// A growable list of plain values, for use in operators where an `Array` would allocate for each batch. Its memory is
+/// a ``ColumnBuffer``, and small buffers come from the worker's ``BufferPool``, so a short list needs no allocation.
 ///
-/// Copies share their memory, so only the newest one may be changed.
+/// There is no copy-on-write: copies of a list share their memory, so only the newest copy may be changed.
 package struct PooledList<Element: BitwiseCopyable>: RandomAccessCollection {
     private var buffer: ColumnBuffer?
     private var capacity: Int = 0
@@ -51,7 +52,8 @@ extension Column {
         if rows.isEmpty { return self }
         let others = Validity(uninitialized: count) { words in
             words.initialize(repeating: ~0)
-            // The words are stored whole, and earlier versions have written zeros after the last row.
+            // Clear the bits after the last row. Whole words are stored, and earlier releases wrote zeros in these
+            // bits.
             words[words.count - 1] >>= 64 * words.count - count
             for row in rows { words[Int(row >> 6)] &= ~(1 << UInt64(row & 63)) }
         }

@@ -1,6 +1,6 @@
 /// One value of a range type as it is stored in a column. It is borrowed, so it is valid only as long as the column.
 ///
-/// The first byte is the sum of ``Marker``s. Unless the range is empty, an array of its two bounds follows
+/// The first byte is the sum of the flags in `Mark`. Unless the range is empty, an array of its two bounds follows
 /// (``ArrayBytes``). A missing bound is NULL. Ranges of integers and dates are always stored as `[a,b)`, so that equal
 /// ranges have equal bytes.
 package struct RangeBytes {

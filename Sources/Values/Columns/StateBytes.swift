@@ -1,22 +1,23 @@
 /// Writes an operator's state as little-endian bytes, and reads it back. The same calls do both, so each kind of state
 /// describes its layout only once.
 package struct StateBytes {
-    /// What is written to, and its memory.
+    /// The buffer that is written to. `target` is its memory.
     private var buffer: ColumnBuffer?
     private var target = UnsafeMutableRawBufferPointer(start: nil, count: 0)
-    /// What is read; nil while writing.
+    /// The bytes that are read, or nil while writing.
     private let source: UnsafeRawBufferPointer?
     private var position = 0
-    /// More was asked for than there is, or something was left: the bytes are of another state.
+    /// Whether the reader ran out of bytes or left some unread, which means that the bytes have another state's layout.
     package var isForeign: Bool { isCut || position != source?.count ?? 0 }
     private var isCut = false
 
     private init() { source = nil }
 
-    /// Memory for a column is taken at once, as if all values were like the first, but had so many bytes at most.
+    /// A column's memory is reserved at once, assuming that each value is as long as the first. This limits that
+    /// estimate.
     private static var guessMax: Int { 256 }
 
-    /// A `bytea` column with what `body` passes for each slot.
+    /// Returns a `bytea` column with one row for each slot. The row holds the state that `body` writes for the slot.
     @inline(__always)
     package static func column(_ slots: UnsafeBufferPointer<Int32>, _ body: (Int32, inout StateBytes) -> Void) -> Column
     {
@@ -33,7 +34,7 @@ package struct StateBytes {
         return Column(type: .bytea, count: slots.count, validity: nil, values: offsets, bytes: bytes.buffer)
     }
 
-    /// The bytes must stay until all is read.
+    /// Creates a reader. `source` must stay valid until everything has been read.
     package init(reading source: UnsafeRawBufferPointer) { self.source = source }
 
     package var isReading: Bool { source != nil }
@@ -45,7 +46,7 @@ package struct StateBytes {
         (buffer, target) = (next, UnsafeMutableRawBufferPointer(start: next.base, count: capacity))
     }
 
-    /// Where the next bytes are written.
+    /// Reserves `count` bytes for writing, and returns their address.
     @inline(__always)
     private mutating func next(_ count: Int) -> UnsafeMutableRawPointer {
         if count > target.count - position { resize(2 * position + count) }
@@ -77,7 +78,7 @@ package struct StateBytes {
         position += Int(count)
     }
 
-    /// A list; of a damaged one as much as there is.
+    /// Writes or reads a list. If the bytes end too early, reading stops there.
     package mutating func pass<Element>(
         _ list: inout [Element], empty: Element, _ body: (inout Element, inout StateBytes) -> Void
     ) {

@@ -1,3 +1,5 @@
+// Subscripts without bounds checks, for hot loops over the values of columns.
+
 extension UnsafeBufferPointer {
     /// The element without the bounds check of debug builds. Loops check their count once.
     @inline(__always)

@@ -1,4 +1,5 @@
-/// Supplies NULLs in place of a column that no operator reads. All batches share these NULLs.
+/// Supplies a column of NULLs in place of a column that no operator reads. All batches share the same buffers, so such
+/// a column keeps its position in the batch without being filled or copied.
 package struct UnreadColumn {
     private var nulls: Column
 
@@ -6,7 +7,7 @@ package struct UnreadColumn {
 
     package mutating func column(count: Int) -> Column {
         if nulls.count < count {
-            // The buffers have room for small batches that are joined.
+            // The spare rows let small batches be concatenated without new buffers.
             nulls = Column(nulls: max(count, 32), of: nulls.type)
             nulls.values.unreadRows = nulls.count
             nulls.validity?.words.unreadRows = nulls.count
@@ -16,7 +17,7 @@ package struct UnreadColumn {
 }
 
 extension Column {
-    /// Whether it is an ``UnreadColumn`` whose buffers suffice for so many rows.
+    /// Whether this column comes from an ``UnreadColumn`` whose buffers have room for `rows` rows.
     func isUnread(upTo rows: Int) -> Bool {
         values.unreadRows >= max(rows, 1) && validity?.words.unreadRows ?? 0 >= max(rows, 1)
     }

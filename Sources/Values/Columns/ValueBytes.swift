@@ -1,7 +1,7 @@
 import Glibc
 
-/// Handles single values by their bytes, as they are in a column or an array. They may be unaligned. Do not use it in
-/// hot loops.
+/// Converts, compares and normalises single values of any type, given as the bytes that a column or an array stores.
+/// The bytes may be unaligned. These functions switch on the type for each value, so do not use them in hot loops.
 package enum ValueBytes {
     package typealias Raw = UnsafeRawBufferPointer
 
@@ -10,7 +10,7 @@ package enum ValueBytes {
         raw.baseAddress.unsafelyUnwrapped.loadUnaligned(as: Value.self)
     }
 
-    /// A numeric. If it is wide, it is valid only as long as its bytes.
+    /// Loads a numeric. A wide number points into `raw`, and is valid only as long as these bytes.
     @inline(__always)
     package static func load(_ raw: Raw, as: Decimal.Type = Decimal.self) -> Decimal {
         let base = raw.baseAddress.unsafelyUnwrapped

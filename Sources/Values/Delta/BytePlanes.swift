@@ -1,4 +1,5 @@
-/// Values of one width, without the bytes that are the same in all of them.
+/// A fast encoding that shrinks columns in snapshots. It stores values of equal width without the bytes that are the
+/// same in all values. A *plane* holds the byte at one position of every value.
 ///
 /// ```
 /// the first value | count: u8 | the places of the bytes that vary: u8 × count | for each place, that byte of all values
@@ -51,7 +52,7 @@ enum BytePlanes {
         return places
     }
 
-    /// The values, with nothing between them. All places must lie within `first`.
+    /// Reverses `pack`, and returns the values without padding. Each entry of `places` must be an index into `first`.
     static func unpack(
         first: UnsafeRawBufferPointer, places: UnsafeRawBufferPointer, planes: UnsafeRawBufferPointer, count: Int
     ) -> ColumnBuffer {

@@ -1,4 +1,4 @@
-/// Deltas as bytes, for exchange between nodes and for snapshots.
+/// Encodes deltas (batches of weighted rows) as bytes and decodes them, for exchange between nodes and for snapshots.
 ///
 /// All numbers are little-endian, as the machines that this runs on have them:
 /// ```
@@ -34,7 +34,7 @@ package enum DeltaCodec {
         for column in delta.columns { encode(column, width: packs ? packedWidth(column) : nil, to: &bytes) }
     }
 
-    /// The bytes of each value, if the column suits ``BytePlanes``. Texts compress better as they are.
+    /// Returns the width of each value if the column suits ``BytePlanes``, or else nil. Texts compress better unpacked.
     private static func packedWidth(_ column: Column) -> Int? {
         guard BytePlanes.counts.contains(column.count), column.wides == nil else { return nil }
         switch column.type.storage {

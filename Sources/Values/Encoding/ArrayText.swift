@@ -1,4 +1,4 @@
-/// The text of arrays: `{1,NULL,"a b"}`, `{{1,2},{3,4}}`, `[0:1]={a,b}`.
+/// Parses and prints PostgreSQL's text form of arrays: `{1,NULL,"a b"}`, `{{1,2},{3,4}}`, `[0:1]={a,b}`.
 package enum ArrayText {
     /// Returns the array's bounds as text, such as `[0:1][1:3]`.
     package static func bounds(of array: ArrayBytes) -> [UInt8] {
@@ -47,13 +47,13 @@ package enum ArrayText {
 
     private static func isBlank(_ byte: UInt8) -> Bool { byte == 0x20 || byte >= 9 && byte <= 13 }
 
-    /// Reads the input text of an array. Errors have the row 0. `isFlat` is for the first reading rules: the array has
-    /// one dimension that begins at 1, and its upper bound is not checked.
+    /// Reads the input text of an array. Errors have the row 0. With `isFlat`, which the oldest rules for reading
+    /// records need, the array must have one dimension that begins at 1, and its upper bound is not checked.
     package static func parse(
         _ text: UnsafeBufferPointer<UInt8>, element: DataType, isRecord: Bool, isFlat: Bool,
         within budget: inout GrowthBudget
     ) throws(RowError) -> Datum {
-        // A vector has other brackets.
+        // A pgvector `vector` is written with square brackets.
         if element == .real, !isRecord, case let list = TextFormat.trim(text), list.first == UInt8(ascii: "["),
             list.last == UInt8(ascii: "]")
         {
@@ -79,9 +79,9 @@ package enum ArrayText {
         let element: DataType
         let isRecord: Bool
         let isFlat: Bool
-        /// All elements share it.
+        /// The budget that all elements share.
         var budget: GrowthBudget
-        /// If set, it takes the growth of each element from the budget, and reads the element as NULL.
+        /// If set, the parser only takes each element's growth from the budget, and reads the element as NULL.
         var onlyMeasures: Bool = false
         var position = 0
 
@@ -210,7 +210,7 @@ package enum ArrayText {
             skipBlanks()
             var cell: [UInt8] = []
             var isQuoted = false
-            // If there is a backslash, it is not the word NULL.
+            // An element with a backslash is never the word NULL.
             var isEscaped = false
             // Blanks before this position must not be removed.
             var kept = 0

@@ -1,4 +1,5 @@
-/// The text of byte strings. Output is hexadecimal (`\x0aff`). Input may also be in PostgreSQL's escape form.
+/// Parses and prints the text form of `bytea`. Output is hexadecimal (`\x0aff`). Input may also be in PostgreSQL's
+/// escape form.
 package enum ByteaText {
     private static let digits = Array("0123456789abcdef".utf8)
 
@@ -52,7 +53,7 @@ package enum ByteaText {
         return bytes
     }
 
-    /// Pairs of digits. There may be blanks between them.
+    /// Reads pairs of hexadecimal digits. There may be blanks between the pairs.
     private static func parseHexadecimal(_ text: UnsafeBufferPointer<UInt8>) throws(RowFailure) -> [UInt8] {
         var bytes: [UInt8] = []
         bytes.reserveCapacity(text.count / 2)

@@ -9,10 +9,11 @@ package struct GrowthBudget {
     /// The limit where earlier releases had none, and what they have stored must still be read.
     package static let storedBytes: Int = 64 << 20
 
-    /// The largest exponent and the longest padding that do not count. The quick reader has the same limits.
+    /// The largest exponent and the longest padding that are not charged to the budget. The quick reader of records has
+    /// the same limits.
     private static let smallExponent: Int = 40
     package static let smallPadding: Int = 1024
-    /// No numeric has more digits before its point.
+    /// The most digits that a numeric can have before its point.
     private static let digitsMax: Int = 131_072
 
     /// How many digits exponents may add for each byte of the input. That is enough for a list of any floats, such as
@@ -44,7 +45,7 @@ package struct GrowthBudget {
     /// Whether exponents have added more digits than the size of the record allows.
     package var isOutOfProportion: Bool { digitsLeft < 0 }
 
-    /// Says what is wrong once the budget is exceeded.
+    /// The error to report once the budget is exceeded.
     package var failure: RowFailure {
         RowFailure(
             .programLimitExceeded,
@@ -77,7 +78,7 @@ package struct GrowthBudget {
         return type == .numeric || type == .jsonb
     }
 
-    /// Takes what the input text of a single value will grow by.
+    /// Takes from the budget the bytes by which the input text of a single value will grow.
     package mutating func take(growthOf text: UnsafeBufferPointer<UInt8>, as type: DataType) throws(RowFailure) {
         switch type {
         case .numeric: try take(exponentOf: text)

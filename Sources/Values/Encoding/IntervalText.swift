@@ -1,11 +1,11 @@
-/// The input text of intervals, as PostgreSQL reads it: `1 year 2 mons -3 days 04:05:06.7 ago`, `1-2 3 4:05:06`,
-/// `10 seconds`, `7` (seconds), ISO 8601 `P1Y2M3DT4H5M6S`, `P0001-02-03T04:05:06` and `P00010203T040506`.
+/// Parses the input text of intervals as PostgreSQL does: `1 year 2 mons -3 days 04:05:06.7 ago`, `1-2 3 4:05:06`, `10
+/// seconds`, `7` (seconds), ISO 8601 `P1Y2M3DT4H5M6S`, `P0001-02-03T04:05:06` and `P00010203T040506`.
 enum IntervalText {
     /// The unit of a number.
     private enum Unit {
         case microsecond, millisecond, second, minute, hour, day, week, month, year, decade, century, millennium
 
-        /// The field of the unit. Each may be given only once.
+        /// The unit's bit in `Total.fields`. A text may give each unit only once.
         var field: Int {
             switch self {
             case .microsecond: 0
@@ -62,7 +62,7 @@ enum IntervalText {
         case word(String)
     }
 
-    /// The most bytes of all fields, each plus one, as in PostgreSQL.
+    /// PostgreSQL's limit for the total length of all tokens, where each token counts one extra byte.
     private static let lengthMax = 256
 
     /// The last of `fields` is the unit of numbers without one. The default is seconds. Parts outside the fields are
@@ -80,7 +80,8 @@ enum IntervalText {
         guard text.count(where: { $0 > 0x20 }) + tokens.count <= lengthMax else { throw .syntax }
         var total = Total()
         var isAgo = false
-        // It reads from right to left, because units follow their numbers. A number before a time counts days.
+        // The tokens are read from right to left, because units follow their numbers. A number before a time counts
+        // days.
         var unit = Unit(fields?.last ?? .second)
         for token in tokens.reversed() {
             switch token {
@@ -169,8 +170,8 @@ enum IntervalText {
         return .number(negative: negative, whole: whole?.value ?? 0, fraction: fraction)
     }
 
-    /// `MM[:SS[.f…]]` after the hours. It is `MM:SS.f` if a fraction follows the first number, and `MM:SS` if only
-    /// these are possible.
+    /// Reads `MM[:SS[.f…]]` after the hours. Two numbers mean minutes and seconds instead if a fraction follows them,
+    /// or if the type is `minute to second` (`isShort`).
     private static func clock(
         _ scanner: inout TimeScanner, _ hours: Int, _ isShort: Bool
     ) throws(TimeTextError) -> Int64 {
@@ -193,7 +194,7 @@ enum IntervalText {
         return value
     }
 
-    /// The part after the `P`.
+    /// Reads the part of an ISO 8601 interval after the `P`.
     private static func iso(_ scanner: inout TimeScanner) throws(TimeTextError) -> Interval {
         guard !scanner.isAtEnd else { throw .syntax }
         var total = Total()

@@ -1,7 +1,7 @@
-/// Rows as JSON objects with keys in the order of the columns. Integers and numerics are numbers with all digits. Reals
-/// and doubles are the shortest number that reads back as the same value, but NaN and infinities are strings. json and
-/// jsonb stay as they are, and arrays are JSON arrays. Other types are strings with PostgreSQL's text, and NULL is
-/// null.
+/// Writes rows as JSON objects with keys in the order of the columns. Integers and numerics are numbers with all
+/// digits. Reals and doubles are the shortest number that reads back as the same value, but NaN and infinities are
+/// strings. json and jsonb stay as they are, and arrays are JSON arrays. Other types are strings with PostgreSQL's
+/// text, and NULL is null.
 package enum JSONFormat {
     /// Appends `{"name":value,…}` without a newline.
     package static func appendRow(_ names: [String], _ columns: [Column], row: Int, to text: inout [UInt8]) {
@@ -54,7 +54,7 @@ package enum JSONFormat {
             }
         case .uuid, .date, .time, .timestamp, .timestamptz, .interval: quoted()
         case .bytea:
-            // Its text begins with a backslash.
+            // The text of a bytea begins with a backslash, which JSON must escape.
             text.append(contentsOf: "\"\\".utf8)
             TextFormat.append(type, raw, to: &text)
             text.append(UInt8(ascii: "\""))
@@ -94,7 +94,7 @@ package enum JSONFormat {
         text.append(UInt8(ascii: "\""))
     }
 
-    /// The same as a `String`.
+    /// Returns `string` as a JSON string, with its quotes.
     package static func quoted(_ string: String) -> String {
         var string: String = string
         var text: [UInt8] = []
@@ -151,7 +151,7 @@ package enum JSONFormat {
     }
 }
 
-/// Rows as PostgreSQL prints a record: `(1,abc,"x y",)`.
+/// Writes rows as PostgreSQL prints a record: `(1,abc,"x y",)`.
 package enum RowText {
     package static func append(_ columns: [Column], row: Int, to text: inout [UInt8]) {
         text.append(UInt8(ascii: "("))

@@ -1,6 +1,9 @@
 import Glibc
 
-/// Decimal digits of integers, without allocation.
+// Prints integers, numerics, doubles and reals exactly as PostgreSQL does, and parses numerics. The printers append to
+// a byte buffer, because they run for each value of a result.
+
+/// Prints the decimal digits of integers, without allocation.
 package enum IntegerText {
     package static func append(_ value: Int64, to text: inout [UInt8]) {
         if value < 0 { text.append(UInt8(ascii: "-")) }
@@ -32,7 +35,7 @@ package enum IntegerText {
     }
 }
 
-/// The text of numerics.
+/// Prints and parses numerics.
 package enum DecimalText {
     package static func append(_ value: Decimal, to text: inout [UInt8]) {
         guard value.isNarrow else { return WideDecimalText.append(value, to: &text) }
@@ -77,7 +80,7 @@ package enum DecimalText {
         parseShort(text) ?? parseNarrow(text) ?? WideDecimalText.parse(text)
     }
 
-    /// Most numbers have few digits and no exponent. 64 bits are enough for them.
+    /// The fast path for most numbers, which have few digits and no exponent, and so fit into 64 bits.
     @inline(__always)
     package static func parseShort(_ text: UnsafeBufferPointer<UInt8>) -> Decimal? {
         guard text.count <= 18, let first: UInt8 = text.first else { return nil }
@@ -244,7 +247,8 @@ package enum DoubleText {
         return odd == 2 * mantissa + 1 || odd == 2 * mantissa - 1
     }
 
-    /// Writes 0.digits × 10^point. It is written without an exponent up to `fixedBelow`.
+    /// Writes 0.digits × 10^point. Plain notation is used if the decimal exponent is at least -4 and below
+    /// `fixedBelow`.
     fileprivate static func arrange(
         _ digits: UnsafeBufferPointer<UInt8>, _ point: Int, fixedBelow: Int, to text: inout [UInt8]
     ) {
@@ -304,7 +308,7 @@ package enum RealText {
         }
     }
 
-    /// Whether 0.digits × 10^point is half way between `value` and a neighbour. Both are doubles.
+    /// Whether 0.digits × 10^point is half way between `value` and a neighbour. The comparison is done in doubles.
     private static func isHalfWay(
         _ value: Float, _ digits: UnsafeMutableBufferPointer<UInt8>, _ count: Int, _ point: Int
     ) -> Bool {

@@ -1,11 +1,11 @@
-/// A number as programs write it: a sign, at most 18 digits, and perhaps a point between them. Casts read such texts
-/// without the general reader.
+/// The fast path for casting a text to a number. It reads only the usual form: an optional minus, at most 18 digits,
+/// and perhaps a point between them. Any other text is left to the general parser.
 package struct PlainNumber {
     package var mantissa: Int64 = 0
     /// The digits behind the point.
     package var scale: Int = 0
 
-    /// nil for any other text.
+    /// Fails if the text does not have the usual form.
     @inline(__always)
     package init?(_ text: UnsafeBufferPointer<UInt8>) {
         let start: Int = text.first == 0x2D ? 1 : 0
@@ -24,7 +24,7 @@ package struct PlainNumber {
         if start == 1 { mantissa = 0 &- mantissa }
     }
 
-    /// Appends it to a column of numbers. Returns false if the general reader must decide.
+    /// Appends the number to a column of numbers. Returns false, and appends nothing, if the general parser is needed.
     @inline(__always)
     package func append(to column: ColumnBuilder) -> Bool {
         switch column.type {

@@ -1,4 +1,4 @@
-/// The text of ranges: `[1,5)`, `(,"2024-01-01 00:00:00"]`, `empty`.
+/// Parses and prints PostgreSQL's text form of ranges: `[1,5)`, `(,"2024-01-01 00:00:00"]`, `empty`.
 enum RangeText {
     static func append(_ range: RangeBytes, to text: inout [UInt8]) {
         if range.isEmpty { return text.append(contentsOf: "empty".utf8) }
@@ -77,7 +77,7 @@ enum RangeText {
             if position < text.count { throw malformed }
         }
 
-        /// nil for an empty range.
+        /// Returns the parts of the range, or nil for an empty range.
         mutating func read() throws(RowError) -> Parts? {
             skipBlanks()
             if text[position...].prefix(5).elementsEqual("empty".utf8, by: { $0 | 0x20 == $1 }) {

@@ -1,7 +1,8 @@
-/// Limits how much a series of values may grow together: the literals or arguments of a statement, or the data of a `COPY`.
+/// Limits how much a series of values may grow together while it is decoded, so that short texts such as `1e131071`
+/// cannot fill the memory. A series is the literals or arguments of a statement, or the data of a `COPY`.
 ///
-/// Each value has a ``GrowthBudget`` of its own, so it is safe to measure the value after it has been decoded. A value may
-/// grow in proportion to its size. What it grows beyond that comes from a reserve, which the other values fill again.
+/// Each value has a ``GrowthBudget`` of its own, so it is safe to measure the value after it has been decoded. A value
+/// may grow in proportion to its size. Any further growth is taken from a reserve, which values that grow less refill.
 package struct SeriesGrowth: Sendable {
     private var reserve: Int = GrowthBudget.standardBytes
 

@@ -1,6 +1,6 @@
 import Glibc
 
-/// PostgreSQL's text form of every type, for input and output.
+/// Parses and prints values of every type in PostgreSQL's text form.
 package enum TextFormat {
     /// Appends the output text of one value. NULL appends nothing.
     package static func append(_ column: Column, row: Int, to text: inout [UInt8]) {
@@ -67,8 +67,8 @@ package enum TextFormat {
     }
 
     /// Reads the input text of a type. Errors have the row 0. No modifier is applied, but the fields of an interval's
-    /// modifier give the unit of numbers without one. This stays as strict as it always was, so that a replay refuses
-    /// the same records.
+    /// modifier give the unit of numbers that have no unit. `isRecord` marks a text from a record of the log. The rules
+    /// for such texts must stay as strict as they are, so that a replay refuses the same records.
     package static func parse(
         _ text: UnsafeBufferPointer<UInt8>, as type: DataType, modifier: TypeModifier? = nil, isRecord: Bool = false
     ) throws(RowError) -> Datum {
@@ -206,7 +206,7 @@ package enum TextFormat {
         return nil
     }
 
-    /// nil if it is not an integer. .some(nil) if it exceeds 64 bits.
+    /// Returns nil if the text is not an integer, and `.some(nil)` if the integer exceeds 64 bits.
     private static func integer(_ text: UnsafeBufferPointer<UInt8>) -> Int64?? {
         var position = 0
         let negative = !text.isEmpty && text[0] == UInt8(ascii: "-")
@@ -242,7 +242,7 @@ package enum TextFormat {
     }
 
     private static func double(_ text: UnsafeBufferPointer<UInt8>) -> Double? {
-        // One division of two exact doubles is rounded right. Zero may have a sign.
+        // Dividing two exact doubles rounds correctly. Zero is left to strtod, because it may have a sign.
         if let short: Decimal = DecimalText.parseShort(text), case let digits = Int64(short.mantissa), digits != 0,
             digits.magnitude <= 1 << 53
         {

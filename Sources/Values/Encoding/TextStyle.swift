@@ -1,13 +1,13 @@
 import Glibc
 
-/// What a session has chosen about the text of values, and its time zone.
+/// The settings of a session that affect how values are printed and parsed, such as the time zone and the date order.
 ///
 /// A style holds for one thread, while ``apply(_:)`` runs. So it reaches values inside arrays, ranges and JSON, and all
 /// other code reads and prints in the standard style, as the log needs.
 package final class TextStyle: Hashable, Sendable {
     /// The time zone, or nil for UTC.
     package let zone: TimeZone?
-    /// Below 1, floating-point numbers are rounded to 15 digits, or 6 for `real`, plus these.
+    /// If this is below 1, floating-point numbers are rounded to 15 digits (6 for `real`) plus this number.
     package let extraFloatDigits: Int
     package let escapesBytes: Bool
     package let hasISOIntervals: Bool
@@ -39,7 +39,7 @@ package final class TextStyle: Hashable, Sendable {
         return key
     }()
 
-    /// nil outside of ``apply(_:)``.
+    /// The style of this thread. It is nil outside of ``apply(_:)``, and for the standard style.
     package static var current: TextStyle? {
         pthread_getspecific(key).map { Unmanaged<TextStyle>.fromOpaque($0).takeUnretainedValue() }
     }

@@ -1,5 +1,4 @@
-/// The text of dates, times, timestamps and intervals, for input and output. It uses DateStyle ISO and IntervalStyle
-/// postgres.
+/// Prints and parses dates, times, timestamps and intervals, in PostgreSQL's DateStyle ISO and IntervalStyle postgres.
 package enum TimeText {
     package static func append(timestamp value: Int64, to text: inout [UInt8]) {
         if value == Timestamp.infinity { return text.append(contentsOf: "infinity".utf8) }
@@ -11,7 +10,7 @@ package enum TimeText {
         if fields.year <= 0 { text.append(contentsOf: " BC".utf8) }
     }
 
-    /// `2024-01-02 03:04:05+00`. Without a zone, it is in UTC.
+    /// Appends a text such as `2024-01-02 03:04:05+00`. Without a zone, the time is shown in UTC.
     package static func append(timestamptz value: Int64, in zone: TimeZone? = nil, to text: inout [UInt8]) {
         guard Calendar.isFinite(value) else { return append(timestamp: value, to: &text) }
         let local: Int64 = zone?.local(value) ?? value

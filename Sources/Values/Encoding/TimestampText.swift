@@ -1,3 +1,6 @@
+// Parses dates, times and timestamps as PostgreSQL does. `TimestampText` is the parser. The parser of intervals shares
+// its error type and its scanner.
+
 /// Why a text is not a timestamp or interval.
 enum TimeTextError: Error {
     case syntax, fieldRange, timestampRange, dateRange, zone, intervalFieldRange, intervalRange
@@ -20,9 +23,9 @@ enum TimeTextError: Error {
 }
 
 /// Reads the input text of timestamps: the forms of ISO 8601 that PostgreSQL accepts (`2024-1-2 3:04`,
-/// `20240102T030405`, `2024-032`, `2024/01/02`, `01/02/2024`), with AM/PM, BC, and a zone or offset. These are ignored
-/// for a timestamp without time zone. It also reads `infinity`, `-infinity` and `epoch`, but no names of months or of
-/// zones other than UTC.
+/// `20240102T030405`, `2024-032`, `2024/01/02`, `01/02/2024`), with AM/PM, BC, and a zone or offset. The zone or offset
+/// is ignored for a timestamp without time zone. It also reads `infinity`, `-infinity` and `epoch`, but no names of
+/// months.
 enum TimestampText {
     /// In a record, a zone must follow a time, so that records that were refused once stay refused.
     static func parse(_ text: UnsafeBufferPointer<UInt8>, isRecord: Bool = false) throws(TimeTextError) -> Int64 {
@@ -33,7 +36,7 @@ enum TimestampText {
         return try timestamp(date, read.time ?? 0)
     }
 
-    /// A time without a zone is in that of ``TextStyle/current``, or else in UTC.
+    /// Reads a `timestamptz`. A time without a zone is in the zone of ``TextStyle/current``, or else in UTC.
     static func parseZoned(_ text: UnsafeBufferPointer<UInt8>, isRecord: Bool = false) throws(TimeTextError) -> Int64 {
         let own: TimeZone? = isRecord ? nil : TextStyle.current?.zone
         if own == nil, let value = plain(text) { return value }
@@ -265,7 +268,7 @@ enum TimestampText {
             }
         }
 
-        /// An abbreviation or a name.
+        /// Reads the abbreviation or the name of a time zone, which begins with `word`.
         private mutating func read(zone word: String, _ scanner: inout TimeScanner) throws(TimeTextError) {
             let name = word + scanner.zoneName()
             if let seconds = TimeZones.abbreviations[name] {

@@ -1,4 +1,5 @@
-/// The text of numerics that are not narrow.
+/// Prints and parses the numerics that the fast code of ``DecimalText`` does not handle: numbers with more than 38
+/// digits, NaN and the infinities.
 enum WideDecimalText {
     static func append(_ value: Decimal, to text: inout [UInt8]) {
         guard value.isFinite else {

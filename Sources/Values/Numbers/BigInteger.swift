@@ -61,7 +61,7 @@ package struct BigInteger: Equatable {
         return isNegative ? -magnitude : magnitude
     }
 
-    /// Powers that are needed again and again.
+    /// The powers 10^0 to 10^128, which are cached because they are needed often.
     private static let powersOfTen: [BigInteger] = {
         var powers = [BigInteger(Int64(1))]
         for _ in 1...128 { powers.append(powers[powers.count - 1].multiplied(by: 10)) }
@@ -302,7 +302,7 @@ package struct BigInteger: Equatable {
         -> Double
     {
         if numerator.isZero { return 0 }
-        // Keeps so many bits that the last one only says whether anything is left.
+        // Compute enough extra bits that the last bit can serve as the sticky bit, which marks an inexact result.
         var shift = 70 - (numerator.bitWidth - denominator.bitWidth)
         if isRoot {
             shift += 70

@@ -1,5 +1,7 @@
 import Glibc
 
+// Converts a `numeric` to a double or a real, and fits it to a declared `numeric(precision, scale)`, as casts need.
+
 extension Decimal {
     /// The nearest double.
     package var doubleValue: Double {

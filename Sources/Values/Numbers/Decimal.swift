@@ -1,4 +1,4 @@
-/// A value of SQL's `numeric`: `mantissa × 10^-scale`, with at most 38 digits; or one of the other forms below.
+/// A value of SQL's `numeric`. Usually it is `mantissa × 10^-scale` with at most 38 digits, which is called *narrow*.
 ///
 /// The scale is the number of digits that PostgreSQL prints after the point. So 1.0 and 1.00 are two values here,
 /// although SQL calls them equal. `==` compares the representation; comparison by value, hashing for keys and
@@ -47,7 +47,7 @@ package struct Decimal: Sendable, BitwiseCopyable {
     @inline(__always)
     package var isNarrow: Bool { UInt32(bitPattern: scale) <= 38 }
 
-    /// The digits are stored in a block.
+    /// Whether the digits are stored in a separate block, because there are too many for the mantissa.
     package var isWide: Bool { scale == Mark.wide || scale == Mark.negativeWide }
 
     package var isNaN: Bool { scale == Mark.nan }

@@ -1,5 +1,5 @@
-/// Arithmetic for numbers of any size, if an operand or the result is not narrow. NaN and the infinities behave as in
-/// PostgreSQL.
+/// The slow path of `numeric` arithmetic. It runs if an operand or the result is not *narrow*, which means finite and
+/// at most 38 digits long. NaN and the infinities behave as in PostgreSQL.
 extension Decimal {
     /// The most digits after the point of a quotient, a root, a logarithm or a power.
     package static let scaleShownMax = 1000
@@ -120,7 +120,7 @@ extension Decimal {
         return Decimal(WideDecimal(isAbove ? root + BigInteger(Int64(1)) : root, scale: scale))
     }
 
-    /// Whether the number has no digits after the point that matter and, if so, whether it is odd.
+    /// Whether the number is finite and has only zeros after the point.
     package var isWhole: Bool { isFinite && normalized.fractionDigits == 0 }
     var isOdd: Bool {
         let whole = normalized

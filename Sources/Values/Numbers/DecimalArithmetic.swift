@@ -1,8 +1,8 @@
 /// Arithmetic of `numeric` with PostgreSQL's result scales. Results out of range are nil.
 ///
-/// Narrow numbers are computed here; if an operand or the result is not narrow, the functions' ``wide`` forms take
-/// over. All of it works on magnitudes: an unsigned 128-bit multiplication with an overflow flag is three machine
-/// instructions, a signed one is a call that contains a division.
+/// *Narrow* numbers, which have at most 38 digits, are computed here. If an operand or the result is not narrow,
+/// `DecimalArithmetic+Wide.swift` takes over. The code works on magnitudes: an unsigned 128-bit multiplication with an
+/// overflow flag is three machine instructions, but a signed one is a call that contains a division.
 extension Decimal {
     /// 10^0 … 10^38.
     package static let powers: [Int128] = unsignedPowers.map { Int128($0) }
@@ -293,7 +293,7 @@ extension Decimal {
         if mantissa == 0 { return Decimal(mantissa: 0, scale: Swift.max(scale, 15)) }
         // As in PostgreSQL's numeric_sqrt: the result's base-10000 weight says how many digits it needs.
         let weight = (digitCount - Int(scale) - 1) >> 2
-        // Truncates like C's division there.
+        // The division truncates, like C's division in numeric_sqrt.
         let resultWeight = weight >= 0 ? weight * 4 / 2 + 1 : 1 - (1 - weight * 4) / 2
         let resultScale = Swift.max(Int32(16 - resultWeight), scale, 0)
         guard resultScale <= 38 else { return nil }

@@ -1,7 +1,7 @@
 import Glibc
 
-/// exp, ln, log and powers of `numeric`, with the scales that PostgreSQL's numeric.c chooses. If a number or a result
-/// is not narrow, ``WideExponentials`` takes over.
+/// Computes exp, ln, log and powers of `numeric`, with the scales that PostgreSQL's numeric.c chooses. If a number or a
+/// result is not *narrow* (finite, with at most 38 digits), ``WideExponentials`` takes over.
 extension Decimal {
     /// The fewest significant digits that a result has.
     private static let digitsMin = 16

@@ -1,6 +1,7 @@
 import Glibc
 
-/// Holds the wide numbers (see ``Decimal``) that a thread has computed and that no column owns yet.
+/// Temporary memory, one for each thread, for the digits of wide numbers that no column owns yet. A wide number has
+/// more than 38 digits, so its ``Decimal`` only points to a block of digits, which somebody must own and free.
 ///
 /// Call any function that may compute such numbers within ``scoped(_:)``. A number that is needed afterwards must be
 /// stored in a column before that call returns.

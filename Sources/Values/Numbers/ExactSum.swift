@@ -149,7 +149,7 @@ private final class WideAccumulator {
     private var positiveInfinities: Int64
     private var negativeInfinities: Int64
 
-    /// Makes an empty one if there is nothing to copy.
+    /// Copies `other`, or makes an empty accumulator if `other` is nil.
     init(copying other: WideAccumulator?) {
         limbs = other?.limbs ?? [UInt64](repeating: 0, count: 36)
         nans = other?.nans ?? 0

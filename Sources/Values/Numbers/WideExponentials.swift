@@ -23,10 +23,11 @@ enum WideExponentials {
         return Decimal(WideDecimal(digits, scale: scale))
     }
 
-    /// Bits from which on a product takes longer than to ask whether anybody waits for it.
+    /// The precision in bits from which a multiplication costs more than a check whether the work has been cancelled.
     fileprivate static let askedBitsMin = 4096
 
-    /// Zero once the work is over, which ends the series.
+    /// Multiplies two fixed-point numbers. Returns zero once the work has been cancelled, which ends the caller's
+    /// series.
     private static func product(_ a: BigInteger, _ b: BigInteger, _ bits: Int) -> BigInteger {
         if bits >= askedBitsMin, LongWork.isOver { return BigInteger(Int64(0)) }
         return (a * b).shiftedRight(by: bits)
@@ -115,7 +116,7 @@ enum WideExponentials {
         let one = BigInteger(Int64(1)).shiftedLeft(by: bits)
         let half = one.shiftedRight(by: 1)
         var m = mantissa()
-        // Between 1/2 and 2.
+        // At this point, m is between 1/2 and 2.
         if BigInteger.order(m, one + half) > 0 {
             power += 1
             m = mantissa()
@@ -162,7 +163,7 @@ extension Decimal {
         min(max(digits, least.max() ?? 0, 0), scaleShownMax)
     }
 
-    /// e to this power, if it or the result is not narrow.
+    /// Returns e to the power of this number, for the case that the number or the result is not narrow.
     var wideExponential: Decimal? {
         guard isFinite else { return isNaN || mantissa > 0 ? self : Decimal(0) }
         let value = WideDecimal(self)

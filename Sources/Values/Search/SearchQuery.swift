@@ -1,9 +1,10 @@
-/// A `tsquery`: a condition on the words of a document. A column holds its ``text``.
+/// A parsed `tsquery` of full-text search: a condition on the words of a document. A column stores the query as its
+/// ``text``.
 package struct SearchQuery: Sendable {
     package struct Term: Sendable {
         package var word: [UInt8]
         package var isPrefix: Bool = false
-        /// A bit for each weight that counts. With 0, all do.
+        /// One bit for each weight (A to D) that the term matches. With 0, the term matches all weights.
         package var weights: Int = 0
 
         package init(_ word: [UInt8]) { self.word = word }
@@ -25,10 +26,10 @@ package struct SearchQuery: Sendable {
         }
     }
 
-    /// Each operator comes behind its operands, so no depth of nesting needs the stack. A query may be empty.
+    /// The query in postfix order, so that deep nesting needs no recursion. A query may be empty.
     package let steps: [Step]
 
-    /// Printing and ranking take the square of it.
+    /// The most steps of a query. The limit exists because printing and ranking take quadratic time.
     private static let stepsMax: Int = 2_000
 
     package init(_ steps: [Step]) throws(RowFailure) {
@@ -40,7 +41,7 @@ package struct SearchQuery: Sendable {
 
     package init(parsing text: some Sequence<UInt8>) throws(RowFailure) {
         var reader: SearchText = SearchText(text, type: "tsquery")
-        // nil is an open bracket.
+        // `waiting` is the stack of operators. A nil in it stands for an open bracket.
         var (steps, waiting, needsOperand): ([Step], [Step?], Bool) = ([], [], true)
         func flush(downTo priority: Int) {
             while case let last?? = waiting.last, last.priority >= priority {

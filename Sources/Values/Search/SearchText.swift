@@ -1,4 +1,5 @@
-/// Reads and writes what the texts of `tsvector` and `tsquery` have in common.
+/// A scanner for the text forms of `tsvector` and `tsquery`, the types of full-text search. Both forms have the same
+/// quoted words, numbers and weights.
 struct SearchText {
     private let text: [UInt8]
     private let type: String
@@ -25,7 +26,7 @@ struct SearchText {
         return true
     }
 
-    /// Large numbers are cut to a million.
+    /// Reads a number, if one follows. Larger numbers become a million.
     mutating func number() -> Int? {
         var value: Int?
         while let digit: UInt8 = next, (0x30...0x39).contains(digit) {

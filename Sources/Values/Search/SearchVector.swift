@@ -1,4 +1,5 @@
-/// A `tsvector`: the words of a document, with their positions. A column holds its ``text``.
+/// A parsed `tsvector` of full-text search: the words of a document, with their positions. A column stores the vector
+/// as its ``text``.
 package struct SearchVector: Sendable {
     package struct Position: Sendable {
         package var number: Int
@@ -61,7 +62,7 @@ package struct SearchVector: Sendable {
         return text
     }
 
-    /// nil unless the letter is one from A to D.
+    /// Returns the weight that a letter from A to D stands for, or nil for any other letter.
     package static func weight(named letter: UInt8) -> Int? {
         (0x61...0x64).contains(letter | 0x20) ? Int(0x64 - (letter | 0x20)) : nil
     }

@@ -77,7 +77,8 @@ package final class TimeZone: Sendable {
     /// The greatest difference between two of its offsets, in microseconds.
     package var spread: Int64 { Int64((offsets.max() ?? 0) - (offsets.min() ?? 0)) * 1_000_000 }
 
-    /// Such as `CEST`. For a zone that is given by a rule, it is the name at the rule's start.
+    /// Returns the abbreviation for an offset, such as `CEST`. A zone that is given by a rule has the rule's first
+    /// name.
     package func abbreviation(ofOffset offset: Int) -> String {
         if let known: String = abbreviations[Int32(clamping: offset)] { return known }
         return String(name.first == "<" ? name.dropFirst().prefix { $0 != ">" } : name.prefix { $0.isLetter })

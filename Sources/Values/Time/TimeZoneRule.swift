@@ -1,5 +1,5 @@
-/// What a zone does after its last transition: the POSIX text at the end of a TZif file, such as
-/// `CET-1CEST,M3.5.0,M10.5.0/3`.
+/// The yearly rule for a time zone's offset and daylight saving time, in POSIX's form, such as
+/// `CET-1CEST,M3.5.0,M10.5.0/3`. A TZif file ends with such a rule, which applies after the file's last transition.
 struct TimeZoneRule {
     /// Seconds east of Greenwich.
     let standard: Int

@@ -25,7 +25,7 @@ package enum DataType: Hashable, Sendable {
     case jsonb
     /// The text as it was written.
     case json
-    /// What lies between two values; see ``range(of:)`` and ``RangeBytes``.
+    /// A range between two values; see ``range(of:)`` and ``RangeBytes``.
     case range(Element)
     /// An array with any number of dimensions; see ``array(of:)`` and ``ArrayBytes``.
     case array(Element)
@@ -57,7 +57,7 @@ package enum DataType: Hashable, Sendable {
         return .array(Element(index: UInt8(index)))
     }
 
-    /// The type of the ranges between values of a type, of which ``ranges`` has all.
+    /// Returns the range type with bounds of this type. ``ranges`` lists all range types.
     private static func range(of bound: DataType) -> DataType {
         guard let index = plain.firstIndex(of: bound) else { preconditionFailure("\(bound.name) bounds no range") }
         return .range(Element(index: UInt8(index)))

@@ -31,8 +31,8 @@ package indirect enum Datum: Hashable, Sendable, Codable {
     case json(String)
     /// The text as PostgreSQL prints it, and the type of the bounds.
     case range(String, DataType)
-    /// The elements and their type; of several dimensions arrays of arrays, each of that type. The outermost has the
-    /// first index of each dimension, unless all are 1.
+    /// The elements and their type. An array of several dimensions is nested, and each level names the same element
+    /// type. On the outermost level, `starts` has the first index of each dimension, or is nil if all are 1.
     case array([Datum], DataType, starts: [Int]? = nil)
 
     // Uses a pattern, not `==`: Swift 6.3.1 without optimisation copies the 128-bit payload to an unaligned address.
@@ -45,12 +45,13 @@ package indirect enum Datum: Hashable, Sendable, Codable {
         return starts != nil
     }
 
-    /// The JSON value `null`, which is a value.
+    /// Whether this is the JSON value `null`, which is not SQL's NULL.
     package var isJSONNull: Bool { if case .jsonb("null") = self { true } else { false } }
 }
 
 extension Datum {
-    /// Whether it contains a number with more than 38 digits. By the first reading rules, such a record is malformed.
+    /// Whether the value contains a number with more than 38 digits. The oldest rules for reading records refuse such a
+    /// number.
     package var hasWideNumeric: Bool {
         switch self {
         case .wideNumeric: true

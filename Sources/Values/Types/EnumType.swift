@@ -1,6 +1,7 @@
-/// One version of a type of `CREATE TYPE … AS ENUM`. Its values are texts, which the binder orders by their labels' places.
+/// One version of a type that `CREATE TYPE … AS ENUM` has defined. Its values are stored as texts, and the SQL compiler
+/// orders them by their position in `labels`.
 package struct EnumType: Hashable, Sendable, Codable {
-    /// It stays through a rename and a new label.
+    /// The type's id, which stays the same when the type is renamed or gets a new label.
     package var oid: UInt32
     package var schema: String
     package var name: String
@@ -17,7 +18,7 @@ package struct EnumType: Hashable, Sendable, Codable {
         RowFailure(.invalidTextRepresentation, "invalid input value for enum \(name): \"\(label.prefix(100))\"")
     }
 
-    // The name does not count, because a table's reader keeps the one that it began with.
+    // Equality ignores the name, because a table's reader keeps the name that the type had when the reader began.
     package static func == (first: EnumType, second: EnumType) -> Bool {
         first.oid == second.oid && first.labels == second.labels
     }

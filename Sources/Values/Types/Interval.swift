@@ -10,7 +10,7 @@ package struct Interval: Hashable, Sendable, BitwiseCopyable, Codable {
         self.microseconds = microseconds
     }
 
-    // Each field negated; nil if the result is out of range.
+    // Negates each field. The result is nil if it is out of range.
 
     package var negated: Interval? { Interval().subtracting(self) }
 

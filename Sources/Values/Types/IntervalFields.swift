@@ -1,5 +1,5 @@
-/// The meaning of `interval day to second(3)`: the fields that an interval may have. The last one decides what is cut
-/// off.
+/// The modifier of an interval type such as `interval day to second(3)`: the fields that an interval may have. Units
+/// shorter than the last field are cut off.
 package struct IntervalFields: Hashable, Sendable, Codable, CustomStringConvertible {
     /// From the longest to the shortest.
     package enum Field: Int, Sendable, Codable, Comparable, CaseIterable {

@@ -13,7 +13,7 @@ package struct NetworkAddress: Equatable {
         self.length = length
     }
 
-    /// A network has no bits behind its length.
+    /// Parses an `inet`, or a `cidr` if `isNetwork` is set. A `cidr` must have no bits set after its prefix length.
     package init(parsing text: some Collection<UInt8>, isNetwork: Bool = false) throws(RowFailure) {
         var shown: String { "\"\(String(decoding: text, as: UTF8.self))\"" }
         guard let address = Self.read(text, isNetwork: isNetwork) else {
@@ -51,7 +51,7 @@ package struct NetworkAddress: Equatable {
             rest = rest[digits.endIndex...].dropFirst()
         }
         guard isNetwork || (length ?? 32) / 8 <= result.length / 8 else { return nil }
-        // Without a length, a network has that of its class.
+        // Without a prefix length, a network gets the length of its address class.
         let first = Int(result.bits >> 24)
         let standard: Int = first >= 240 ? 32 : first >= 224 || first < 128 ? 8 : first >= 192 ? 24 : 16
         result.length = length ?? (first == 224 && result.length == 8 ? 4 : max(standard, result.length))

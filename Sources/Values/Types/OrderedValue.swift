@@ -4,7 +4,8 @@ package protocol OrderedValue: FixedWidthValue {
     /// −1, 0 or 1 by SQL's order.
     static func order(_ a: Self, _ b: Self) -> Int
 
-    /// −1, 0 or 1 by the encoding, for values that ``order(_:_:)`` calls equal. The least of them is shown.
+    /// Returns −1, 0 or 1 by the encoding, for values that ``order(_:_:)`` calls equal. Of such values, results show
+    /// the least.
     static func encodingOrder(_ a: Self, _ b: Self) -> Int
 }
 

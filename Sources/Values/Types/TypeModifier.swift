@@ -1,4 +1,5 @@
-/// The modifier in brackets after a type's name. It restricts the values of a column or of a cast.
+/// The modifier in brackets after a type's name, as in `varchar(5)`. It restricts the values of a column or of a cast.
+/// A modifier also marks an SQL type that is stored as another type, such as an enum, which is stored as `text`.
 package enum TypeModifier: Hashable, Sendable, Codable {
     /// Values are rounded to the scale; too many digits before the point are an error.
     case numeric(NumericModifier)
@@ -16,7 +17,7 @@ package enum TypeModifier: Hashable, Sendable, Codable {
     case inet, cidr
     /// A `real[]` as pgvector's `vector`, with so many dimensions if that is given.
     case vector(Int?)
-    /// A text in the form of a vector. Arrays hold their vectors so.
+    /// A text in the form of a vector. An array of vectors stores its elements in this form.
     case vectorText
     /// A text in the form of a row with these fields.
     indirect case record([RecordField])
@@ -27,16 +28,16 @@ package enum TypeModifier: Hashable, Sendable, Codable {
 
     package var upstreamType: UpstreamType? { if case .upstream(let type) = self { type } else { nil } }
     package var isAddress: Bool { self == .inet || self == .cidr }
-    /// Whether a source of a database may have found it in the place of a plain text.
+    /// Whether a source that reads a database may detect this type for a column that would otherwise be plain text.
     package var isFoundInDatabases: Bool { upstreamType != nil || isAddress }
 
     package var isVector: Bool { if case .vector = self { true } else { false } }
-    /// nil for other types.
+    /// The SQL name of a vector type, such as `vector(3)`, or nil for other types.
     package var vectorName: String? {
         if case .vector(let count) = self { count.map { "vector(\($0))" } ?? "vector" } else { nil }
     }
 
-    /// Whether SQL takes its texts for another type.
+    /// Whether SQL treats the values as a type of their own, instead of the type in which they are stored.
     package var isOwnType: Bool {
         switch self {
         case .enumeration, .searchVector, .searchQuery, .inet, .cidr, .record, .vector, .vectorText, .upstream: true

@@ -18,7 +18,8 @@ package struct UpstreamType: Hashable, Sendable, Codable {
     /// An enum whose values are equal if their texts are, but whose order is not known.
     package static let unorderedEnum = UpstreamType(named: "enum")
 
-    /// Each column and each comparison of an enum holds all its labels.
+    /// The most labels of an enum. The limit exists because each column and each comparison of an enum holds all its
+    /// labels.
     private static let labelsMax: Int = 1_000
 
     package init(named name: String) {

@@ -1,4 +1,5 @@
-/// A `real[]` without NULLs, read as a vector. It is borrowed, like ``ArrayBytes``.
+/// Reads a stored `real[]` without NULLs as a pgvector `vector`, and computes distances between vectors. It borrows the
+/// column's bytes, like ``ArrayBytes``.
 package struct VectorBytes {
     private let values: UnsafeRawPointer
     package let count: Int

@@ -1,6 +1,7 @@
 import Glibc
 
-/// Lets a function that works long on one row give others their turn, and end early once nobody waits for the result.
+/// Cooperative yielding and cancellation for SQL functions that can work for a long time on one row. Such a function
+/// lets the thread's other work run, and ends early once nobody waits for its result.
 ///
 /// The caller of functions sets a flag for its thread (``asking(_:_:)``), and the functions check it between parts of
 /// their work. Without a flag, they work to their end. The result is thrown away if the work ended early.
@@ -13,7 +14,7 @@ package enum LongWork {
         return key
     }()
 
-    /// Runs `body`. Functions in it check `stop`.
+    /// Runs `body` with `stop` as the thread's flag, which the functions that `body` calls then check.
     @inline(__always)
     package static func asking(_ stop: StopFlag, _ body: () -> Void) {
         let before = pthread_getspecific(key)
@@ -22,7 +23,7 @@ package enum LongWork {
         pthread_setspecific(key, before)
     }
 
-    /// Runs `body`. Functions in it end soon after `isOver` returns true.
+    /// Runs `body`. The functions that it calls end soon after `isOver` returns true.
     package static func run<Result>(until isOver: @escaping () -> Bool, _ body: () -> Result) -> Result {
         let stop = StopFlag()
         stop.pause = { [unowned stop] in if isOver() { stop.isSet = true } }
@@ -32,13 +33,13 @@ package enum LongWork {
         return result
     }
 
-    /// Gives others their turn, and says whether the work is over.
+    /// Lets the thread's other work run, and then says whether the current work has been cancelled.
     package static var isOver: Bool {
         guard let stop = pthread_getspecific(key) else { return false }
         return Unmanaged<StopFlag>.fromOpaque(stop).takeUnretainedValue().endsWork()
     }
 
-    /// There is no memory for the work. Returns whether it is over now.
+    /// Asks to end the current work because there is no memory for it. Returns whether the work has been ended.
     package static func refuse(_ reason: String) -> Bool {
         guard let stop = pthread_getspecific(key) else { return false }
         return Unmanaged<StopFlag>.fromOpaque(stop).takeUnretainedValue().end(because: reason)
@@ -60,14 +61,14 @@ package enum LongWork {
     /// subtraction.
     package struct Meter {
         private static let share = 1 << 16
-        /// The least that a row counts for.
+        /// The least number of bytes that the meter is charged for one row.
         package static let row = 1 << 10
 
         private var left = Meter.share
 
         package init() {}
 
-        /// Whether the work is over. `bytes` were done since the last call.
+        /// Counts `bytes` of work since the last call, and returns whether the work has been cancelled.
         @inline(__always)
         package mutating func isOver(after bytes: Int) -> Bool {
             left &-= bytes

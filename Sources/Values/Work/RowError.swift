@@ -1,3 +1,6 @@
+// The errors that computing or parsing a single value can raise. A function reports a `RowFailure`, and the caller that
+// knows the row's index turns the failure into a `RowError`.
+
 /// An error in one row, such as a division by zero.
 package struct RowError: Error, Hashable, Sendable {
     /// The row in its batch.

@@ -130,7 +130,7 @@ package struct SQLState: Hashable, Sendable, CustomStringConvertible {
     package static var internalError: SQLState { "XX000" }
 }
 
-/// Tests state the characters that a client sees. `make check` refuses them in other sources than this one.
+/// Lets tests write the five characters that a client sees. `make check` refuses such literals in other source files.
 extension SQLState: ExpressibleByStringLiteral {
     package init(stringLiteral text: String) { self.init(text) }
 }

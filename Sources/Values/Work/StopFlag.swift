@@ -1,14 +1,15 @@
-/// Tells an operator, or all operators of a worker, that their work is no longer needed.
+/// A cancellation flag, which tells an operator that its work is no longer needed. An operator's flag also follows the
+/// *common* flag, which all operators of a worker share, and which carries the worker's callbacks.
 package final class StopFlag {
     /// The flag for all operators of the worker.
     private let common: StopFlag?
     private var isOwn = false
-    /// Only on the common flag: called between the parts of long work, so that others get their turn.
+    /// Called between the parts of long work, so that the worker's other work can run. Only the common flag has it.
     package var pause: (() -> Void)?
-    /// Only on the common flag: ends the views or the query of the operator at work, for this reason.
+    /// Ends the views or the query of the running operator, for the given reason. Only the common flag has it.
     package var refuse: ((String) -> Void)?
 
-    /// Only on the common flag: a loop of the operator at work has used up its budget for the epoch.
+    /// Called when a loop of the running operator has used up its budget for the epoch. Only the common flag has it.
     package var overrun: (() -> Void)?
 
     package init(common: StopFlag? = nil) { self.common = common }
@@ -18,7 +19,7 @@ package final class StopFlag {
         set { isOwn = newValue }
     }
 
-    /// Returns whether the work has ended.
+    /// Asks the worker to end the work for this reason. Returns whether the work has ended.
     package func end(because reason: String) -> Bool {
         (common ?? self).refuse?(reason)
         return isSet

@@ -27,7 +27,10 @@ package struct JSONBParser {
         return try parse(text, within: &budget)
     }
 
-    /// - Parameter keepsNegativeZero: for numbers that become floats. A value of type jsonb has no such zero.
+    /// Returns the value in its binary form, and takes the growth of its exponents from `budget`.
+    ///
+    /// - Parameter keepsNegativeZero: whether `-0` keeps its sign, for numbers that become floats. jsonb has no such
+    ///   zero.
     package static func parse(
         _ text: UnsafeBufferPointer<UInt8>, keepsNegativeZero: Bool = false, within budget: inout GrowthBudget
     ) throws(RowFailure) -> [UInt8] {
@@ -265,7 +268,7 @@ package enum JSONBNumber {
 
     /// Appends the digits of a number in JSON's grammar. Exponents are written out, and trailing zeros stay.
     ///
-    /// - Parameter onlyChecks: it throws the same errors, but appends nothing.
+    /// - Parameter onlyChecks: if true, the function throws the same errors, but appends nothing.
     package static func append(_ token: UnsafeBufferPointer<UInt8>, to text: inout [UInt8], onlyChecks: Bool = false)
         throws(RowFailure)
     {

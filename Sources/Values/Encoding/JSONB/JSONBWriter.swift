@@ -73,7 +73,7 @@ package struct JSONBWriter {
         close(start)
     }
 
-    /// A value of the open container ends here.
+    /// Records that the value from `start` to the end of ``bytes`` belongs to the innermost open container.
     private mutating func close(_ start: Int) {
         guard let last = frames.indices.last else { return }
         if frames[last].keyStart >= 0 {
