@@ -1,6 +1,8 @@
-/// What a format throws if its bytes end too early.
+// The bounds-checked reader that parsers of binary formats share, and the error that it throws for truncated input.
+
+/// The error type of a format, which the cursor throws if the bytes end too early.
 package protocol CursorError: Error {
-    /// `wanted` bytes were asked for, which may be negative. `remaining` were left.
+    /// Makes the error for a read of `wanted` bytes, which may be negative, when only `remaining` bytes were left.
     static func cut(wanted: Int, remaining: Int) -> Self
 }
 
@@ -18,7 +20,7 @@ package struct ByteCursor<Bytes: RandomAccessCollection<UInt8>, Failure: CursorE
     @inlinable package var remaining: Int { bytes.endIndex &- next }
     @inlinable package var isAtEnd: Bool { remaining == 0 }
 
-    /// Moves on, and returns the places that it has passed.
+    /// Advances by `count` bytes, and returns their indices.
     @inlinable @inline(__always) @discardableResult
     package mutating func skip(_ count: Int) throws(Failure) -> Range<Int> {
         guard count >= 0, count <= remaining else { throw .cut(wanted: count, remaining: remaining) }
@@ -35,7 +37,7 @@ package struct ByteCursor<Bytes: RandomAccessCollection<UInt8>, Failure: CursorE
         String(decoding: bytes[try skip(count)], as: UTF8.self)
     }
 
-    /// A number of at most eight bytes, the highest first.
+    /// Reads a big-endian number of at most eight bytes.
     @inlinable @inline(__always)
     package mutating func big(_ count: Int) throws(Failure) -> UInt64 {
         var number: UInt64 = 0
@@ -43,7 +45,7 @@ package struct ByteCursor<Bytes: RandomAccessCollection<UInt8>, Failure: CursorE
         return number
     }
 
-    /// The same, the lowest first.
+    /// Reads a little-endian number of at most eight bytes.
     @inlinable @inline(__always)
     package mutating func little(_ count: Int) throws(Failure) -> UInt64 {
         var number: UInt64 = 0
