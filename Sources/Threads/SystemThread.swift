@@ -10,7 +10,7 @@ package struct SystemThread: ~Copyable {
         init(_ run: @escaping () -> Void) { self.run = run }
     }
 
-    /// Why no thread can be started: an `errno`.
+    /// The error if no thread can be started. `number` is the `errno`.
     package struct Refusal: Error {
         package let number: Int32
     }
@@ -43,12 +43,12 @@ package struct SystemThread: ~Copyable {
 
     deinit { if let handle { pthread_detach(handle) } }
 
-    /// Waits for its end. By then, it has let go of `body`.
+    /// Waits until the thread has ended. By then, the thread has released `body`.
     package mutating func join() {
         if let own: pthread_t = handle.take() { pthread_join(own, nil) }
     }
 
-    /// For a thread that the process cannot do without.
+    /// Starts a named thread that the process cannot do without. The process stops if the thread cannot be started.
     package static func start(_ name: String, stackBytes: Int? = nil, _ body: @escaping @Sendable () -> Void) {
         do {
             _ = try SystemThread(stackBytes: stackBytes) {
