@@ -1,5 +1,6 @@
-// These overloads make the build faster, and change no result. Every module imports them implicitly.
-// The compiler copies the standard library's generic conversion into each caller, and then needs 18 ms to simplify it.
+// Concrete overloads of the conversions between integer types. They make the build faster, and change no result.
+// Without them, the compiler copies the standard library's generic conversion into each caller, and then needs 18 ms to
+// simplify it. Every module imports the overloads implicitly.
 
 extension Int {
     @inlinable @inline(__always) package init(_ value: Int) { self = value }
