@@ -1,2 +1,3 @@
-// Every file of this module works with values and tables.
+// Re-exports the module `Dataflow`. Every file of `Reading` works with values and tables, and so needs no import of its
+// own for them.
 @_exported public import Dataflow

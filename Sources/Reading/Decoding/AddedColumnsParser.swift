@@ -1,7 +1,9 @@
-/// Parses the records of a schema version for a table that has got more columns since.
+/// Parses old records for a table to which columns were added after the records were written. Adding a column must not
+/// change which of these records are accepted.
 ///
-/// The columns of the records' own time judge them, exactly as they did then. The added columns (``ColumnSchema/isTolerant``)
-/// take a second pass, and only if somebody reads them. A field that does not fit such a column counts as missing.
+/// So the columns that existed at the time decide that, exactly as they did then. The added columns
+/// (``ColumnSchema/isTolerant``) are read in a second pass, and only if somebody needs them. A field that does not fit
+/// an added column counts as missing.
 final class AddedColumnsParser: RecordParser {
     let judge: any RecordParser
     private let table: TableSchema

@@ -1,4 +1,5 @@
-/// The refused records of a batch, with the columns ``TableSchema/deadLetterColumns``.
+/// Collects the records of a batch that a table refuses (its *dead letters*), each with the reason, so that users can
+/// query them. The rows have the columns ``TableSchema/deadLetterColumns``.
 final class DeadLetters {
     enum Reason: String {
         case malformed, skew, late

@@ -1,7 +1,8 @@
 /// Computes the generated columns of a table's rows.
 struct GeneratedColumns {
     private let table: TableSchema
-    /// Over the table's columns, and a last one that is true for tombstones.
+    /// The expression of each generated column. It reads the table's columns, and a last column that is true for
+    /// tombstones.
     private let values: [(place: Int, value: CompiledExpression)]
     /// The columns that must not be NULL, although the parser lets that pass.
     private let required: [Int]

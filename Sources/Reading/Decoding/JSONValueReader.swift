@@ -1,5 +1,5 @@
-/// Reads JSON values that the decoder does not read itself: strings as the type's input text, arrays element by
-/// element, and jsonb unchanged.
+/// The slow path of the JSON decoder. The decoder in C calls back to this class for the values that it cannot convert
+/// itself. Strings are read as the input text of the column's type, arrays element by element, and jsonb unchanged.
 final class JSONValueReader {
     private let columns: [(type: DataType, modifier: TypeModifier?)]
     /// Reads text by the lenient rules. nil for the first reading rules.

@@ -1,8 +1,10 @@
-/// What the records of a partition have said so far about a table's event times. It decides which of the next are late.
+/// Tracks the event times of one partition of a table, to compute its watermark and to decide which records are late.
+/// An *origin* is a sequence of records that its sender keeps in order, such as a file. A partition may mix several
+/// origins, so each has its own highest time.
 ///
-/// A record is judged by the highest time of its origin, or by the floor if that is higher. So the floor is the
-/// partition's watermark. It follows the least of the origins that were announced, and the marks that name a floor.
-/// Until the first such mark, all records are of the unnamed origin, and its highest time is the watermark.
+/// A record is judged by the highest time of its origin, or by the *floor* if that is higher. The floor is the
+/// partition's watermark. It follows the slowest of the origins that were announced, and the ``RecordMarker``s that
+/// name a floor. Until the first marker, all records are of the unnamed origin, whose highest time is the watermark.
 ///
 /// No verdict depends on where batches begin and end. `Int64.min` stands for no time.
 package struct Origins: Hashable, Sendable {

@@ -1,14 +1,15 @@
-/// What the amendments of a table say about the records of one partition.
+/// Applies the corrections of a table's history (``Amendment``) to one partition while its records are decoded. It
+/// drops the rows of *void* records, and tells which records are *admitted* whatever their event time is.
 package struct PartitionAmendments: Sendable {
     private let void: [Range<Int64>]
-    /// Those of them that were not only dismissed. A sink of dead letters may have written a dismissed one, and a replay
-    /// must give it the same.
+    /// The void records without those that were only dismissed. A sink of dead letters may have written a dismissed
+    /// record, and a replay must give the sink the same rows.
     private let untold: [Range<Int64>]
     private let admitted: [Range<Int64>]
     /// Until the records below `end` are read, one of this event time may come.
     private let holds: [(end: Int64, time: Int64)]
 
-    /// nil if they say nothing.
+    /// Returns nil if no amendment concerns the partition.
     init?(of table: TableSchema, partition: Int) {
         guard let all: [Amendment] = table.amendments else { return nil }
         func ranges(_ sets: [OffsetSet]) -> [Range<Int64>] {

@@ -1,3 +1,6 @@
+// The input and the output of decoding: a borrowed batch of a partition's records (`RawRecords`), and the rows, dead
+// letters and counts that a table makes of it (`SourceBatch`).
+
 /// Consecutive records of one partition in memory: key 0, value 0, key 1, value 1, and so on, without gaps.
 ///
 /// They are borrowed. Their lender says how long they are valid.

@@ -1,3 +1,7 @@
+// Control information that travels in the keys of the log's records: which sender a record comes from, how far the
+// watermark may advance, that a table is truncated, and so on. Because these *marks* are in the log, a replay sees them
+// at the same offsets and reaches the same rows.
+
 /// A sequence of records that its sender keeps in order: a Kafka partition, a file, a sender with a name.
 package struct Origin: Hashable, Sendable {
     package let id: UInt64

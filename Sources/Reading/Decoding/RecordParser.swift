@@ -1,5 +1,8 @@
 internal import CRecords
 
+// The interface through which a table's decoder parses records into columns, and its main implementation, which wraps
+// the JSON and CSV decoder that is written in C.
+
 /// Turns the bytes of records into columns, and says what is wrong with each bad record.
 package protocol RecordParser: AnyObject {
     /// Starts a batch of records with this append time.

@@ -1,3 +1,7 @@
+// Carries a partition's watermark across changes of its table's rules for event times. When the lateness or the time
+// column changes at some offset, windows that were closed must stay closed. So the reader remembers which times the
+// earlier rules have already made late.
+
 /// How far a partition has come through the ``TableSchema/timeRules`` of its table, and what the former rules have left.
 /// `Int64.min` stands for no time.
 struct RuleProgress: Hashable, Sendable, Codable {

@@ -1,9 +1,10 @@
-/// Reads the records of a ``Lineage/SchemaVersion``, and converts their rows to the table's columns.
+/// Reads records that were written before the table's columns were changed. It parses them with the columns that
+/// applied at the time (a ``Lineage/SchemaVersion``), and converts the rows to the table's present columns.
 final class SchemaVersionReader {
     let parser: any RecordParser
     /// The parser that judges the records. nil for comma-separated values by the first rules.
     let textParser: TextRecordParser?
-    /// The offset at which it ends in this partition.
+    /// The offset at which the schema version ends in this partition.
     let end: Int64
     private let schemaVersion: Lineage.SchemaVersion
     private let table: TableSchema
@@ -29,7 +30,8 @@ final class SchemaVersionReader {
         }
     }
 
-    /// What is converted is always built, because a conversion may refuse the record.
+    /// Tells the parser which columns to build. A converted column is always built, because its conversion may refuse
+    /// the record.
     func build(_ needs: [Need]) {
         var own: [Need] = schemaVersion.columns.map { _ in .nothing }
         for (value, need) in zip(schemaVersion.values, needs) { value.addNeeds(need, to: &own) }

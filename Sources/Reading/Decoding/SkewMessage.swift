@@ -1,4 +1,5 @@
-/// Explains how far an event time is ahead, and why. Often a local time was sent as UTC.
+/// Writes the message for a record that is refused because its event time is too far in the future (*skew*). The
+/// message says how far ahead the time is, and points out the common cause that a local time was sent as UTC.
 package enum SkewMessage {
     package static func text(_ time: Int64, appendTime: Int64, allowed: Int64) -> String {
         let shown = "the event time \(TextFormat.string(.timestamp(time)))"

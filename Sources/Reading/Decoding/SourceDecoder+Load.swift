@@ -1,7 +1,9 @@
 internal import Dataflow
 
-/// A table with a key has no watermark until its source has completed the first load. Afterwards, a table without an event time
-/// has a ``LoadWatermark``. So joins wait for the load, and for a second copy, as they wait for any watermark.
+// Makes joins wait while a source is still copying a table from another system. The source writes marks into the log
+// that say when its first load is complete, and when it must copy the table again. The decoder turns these marks into
+// watermarks: a table with a key has none until it is loaded, and afterwards a `LoadWatermark` if it has no event time.
+
 extension SourceDecoder {
     /// A record that is ``RecordMarker/loaded``, ``RecordMarker/hold`` or ``RecordMarker/copy``, with its number in its batch.
     typealias LoadMarker = (number: Int, mark: RecordMarker)

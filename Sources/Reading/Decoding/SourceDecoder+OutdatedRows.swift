@@ -1,3 +1,6 @@
+// Keeps a table with a key from showing a stale row when the Kafka record that should have replaced the row is refused.
+// This file handles topics that are read directly from Kafka (*in place*), and not copied into the log.
+
 extension SourceDecoder {
     /// Deletes the row that a refused record was meant to replace, in a Kafka topic that is read in place. Returns whether it could.
     ///

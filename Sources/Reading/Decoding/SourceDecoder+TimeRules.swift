@@ -1,4 +1,7 @@
-/// Judges the records of a table that has had several rules for event times. See ``TableSchema/timeRules``.
+// Computes a partition's watermark, and handles the records of a table whose rule for event times (the column, the
+// lateness or the skew) was changed. Each record is accepted or refused by the rule that held at its offset, even if
+// that rule used another column. See `TableSchema.timeRules`.
+
 extension SourceDecoder {
     /// The table has got another rule for event times, which starts behind the records so far.
     package func follow(timeRules: [TimeRule]) {

@@ -68,7 +68,7 @@ package final class SourceDecoder {
 
     /// Whether ordinary records take the quick way. Tests compare the two ways.
     package var isQuick: Bool = true
-    /// How many records have taken it.
+    /// How many records have taken the quick way.
     package private(set) var quickCount: Int = 0
 
     /// Before the first record: it reads as on a CPU without AVX2. Tests compare that too.
@@ -79,7 +79,7 @@ package final class SourceDecoder {
     /// The most bytes of a record, unless it holds a row of a database.
     package static let recordBytesMax: Int = TableSchema.standardRecordBytesMax
 
-    /// nil if none names a record of the partition.
+    /// The table's corrections of its history. nil if none concerns a record of this partition.
     package private(set) var amendments: PartitionAmendments?
     /// For each row from the parser, whether it counts at any event time. Empty if none does.
     var admitted: [Bool] = []
@@ -119,7 +119,8 @@ package final class SourceDecoder {
         }
     }
 
-    /// The table has begun or ceased to serve, behind the records that were decoded so far.
+    /// Notes the offsets at which this version of the table has begun or ceased to serve. They lie after the records
+    /// that were decoded so far.
     package func catchUp(withBorders borders: [[Int: Int64]]) {
         givenFields.merge(unknownFieldsOfSchemaVersions, uniquingKeysWith: +)
         schema.catchUp(withBorders: borders)
@@ -142,9 +143,10 @@ package final class SourceDecoder {
         countedFieldsOfSchemaVersions = fields
         return fields
     }
-    /// Each epoch asks for these, and they change only with a record of a schema version. nil if one has come since.
+    /// Caches the unknown fields of old schema versions, because each epoch asks for them. It is reset to nil when a
+    /// record of such a version is parsed.
     private var countedFieldsOfSchemaVersions: [String: Int64]?
-    /// Those of the records whose values it was given.
+    /// The unknown fields of the records whose values the decoder was given, and so did not parse itself.
     private var givenFields: [String: Int64] = [:]
     private static let givenFieldsMax: Int = 32
 
@@ -690,7 +692,7 @@ extension SourceDecoder {
         return true
     }
 
-    /// What comes of rows that were accepted.
+    /// Makes the batch for rows that were already accepted, without those that amendments have made void.
     package func batch(ofAccepted all: Delta) -> SourceBatch {
         let rows: Delta = amendments?.counting(all, at: schema.columns.count + 1) ?? all
         return SourceBatch(

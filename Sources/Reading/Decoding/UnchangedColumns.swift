@@ -1,7 +1,8 @@
-/// A row that does not know some of its values, as the log holds it from ``ReadingRules/origins`` on: the byte 1, the
-/// name of each such column with the byte 1 behind it, and the row with NULL in these columns.
+/// Encodes an update that leaves out some columns, as databases do for large values that have not changed. An upsert
+/// table then keeps the values that these columns have in the key's stored row.
 ///
-/// An upsert table leaves them as they are in the key's stored row.
+/// The log holds such a record, from ``ReadingRules/origins`` on, as the byte 1, the name of each such column followed
+/// by the byte 1, and the row with NULL in these columns.
 package struct UnchangedColumns {
     private let names: Slice<UnsafeRawBufferPointer>
     let row: UnsafeRawBufferPointer

@@ -1,4 +1,5 @@
-/// Makes the records that the log holds, one after the other. A reader adds exactly one for each record that it reads.
+/// Builds the records that are appended to the log. The reader of every input format writes through it, so that all
+/// formats give records of the same form. A reader adds exactly one record for each record that it reads.
 ///
 /// A row is a JSON object. Its values are checked later, when workers decode it.
 package struct RecordBuilder {

@@ -1,3 +1,7 @@
+// The interfaces that a format, such as JSON or CSV, implements: `RecordFormat` describes it, a `RecordReader` converts
+// input into the log's records, and a `RowWriter` writes rows for sinks. Formats are separate from connectors, so they
+// can be combined freely.
+
 /// A way to write rows as bytes. It knows no transport, so it works with files, Kafka and pushes alike.
 ///
 /// Records are converted once, before they are appended. So a replay needs no format, unless its topic is virtual.

@@ -1,4 +1,6 @@
-/// What serializers with a schema registry put before a message: a zero byte, and four bytes with the schema's number.
+/// Recognizes the prefix that Kafka serializers with a schema registry put before a message: a zero byte, and four
+/// bytes with the schema's number. The JSON reader skips it, and other messages with it get an error that names the
+/// likely cause.
 package enum RegistryPrefix {
     private static let size = 5
 

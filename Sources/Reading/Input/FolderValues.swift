@@ -1,3 +1,6 @@
+// Fills columns from the folder names in a file's path, as in `day=2026-03-01/part-0.csv`. Files that are partitioned
+// in this way (the layout of Hive) often lack the column itself.
+
 /// What a folder such as `day=2026-03-01` gives to the records of its files that lack the column.
 struct FolderValue: Hashable, Sendable, Codable {
     let column: Int

@@ -1,4 +1,5 @@
-/// Recognizes the lines of a program's log file by how they begin.
+/// Recognizes that a file is a program's log, by how its lines begin. ``InputDescription`` then proposes one text
+/// column for each line, instead of mistaking the file for CSV or JSON.
 enum LogLines {
     private typealias Line = Slice<UnsafeRawBufferPointer>
 

@@ -1,7 +1,8 @@
-/// A record that was refused before it was appended, as the log holds it: a zero byte, the reason, a zero byte, the
-/// record as it came.
+/// Stores a record in the log that was refused before it was appended, so that it becomes a dead letter at its offset
+/// like any other bad record.
 ///
-/// It becomes a dead letter at its place. No other record begins with a zero byte, since text contains none.
+/// The log holds a zero byte, the reason, a zero byte, and the record as it came. No other record begins with a zero
+/// byte, since text contains none.
 package struct RefusedRecord {
     package let message: String
     package let text: UnsafeRawBufferPointer

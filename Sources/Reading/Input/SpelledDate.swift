@@ -1,5 +1,6 @@
-/// A date as people write it: two numbers of one or two digits and a year, such as 5.1.2026, 05/01/2026 or 1-31-26, or
-/// with the English name of its month, such as 5-Jan-2026 or January 5, 2026.
+/// Parses a date as people write it, and rewrites it in ISO form. The date has two numbers of one or two digits and a
+/// year, such as 5.1.2026, 05/01/2026 or 1-31-26, or the English name of its month, such as 5-Jan-2026 or January 5,
+/// 2026.
 struct SpelledDate {
     /// If the month has a name, the first number is the day.
     private var first = 0

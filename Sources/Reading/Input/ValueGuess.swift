@@ -1,3 +1,6 @@
+// Guesses a column's SQL type from sample values, so that `InputDescription` can propose a table for a file. It avoids
+// types that would change a value, as a number would change the code `008`.
+
 /// The text of one value of a record.
 struct FieldText {
     var bytes: [UInt8]

@@ -10,7 +10,7 @@ struct ForeignOptions {
     private(set) var notes: [String] = []
     private var rest: [String: String]
 
-    /// It stands before the name of a stored secret.
+    /// Marks a value as the name of a stored secret.
     static let secretPrefix: String = "\u{1}"
 
     private static let connectors: [String: String] = [
@@ -20,7 +20,7 @@ struct ForeignOptions {
         "print": "blackhole", "elasticsearch": "elasticsearch", "elasticsearch-7": "elasticsearch",
         "clickhouse": "clickhouse", "mqtt": "mqtt", "iceberg": "iceberg",
     ]
-    /// Ours, with their names elsewhere.
+    /// For each connector, Dataprism's options with the names that other products give them.
     private static let names: [String: [String: [String]]] = [
         "kafka": [
             "brokers": ["properties.bootstrap.servers", "properties.bootstrap.server", "broker"],
@@ -122,7 +122,7 @@ struct ForeignOptions {
         }
     }
 
-    /// The first that is there. It removes all.
+    /// Removes all these options, and returns the value of the first one that was given.
     private mutating func take(_ keys: String...) -> String? { keys.compactMap { rest.removeValue(forKey: $0) }.first }
 
     /// `jdbc:postgresql://host:5432/shop?user=ada`. Returns the kind of database.

@@ -1,6 +1,8 @@
 internal import Dataflow
 
-/// The windows and clauses of other products' queries.
+// Advice for a failed query that uses the windows or clauses of Flink SQL, RisingWave, Materialize or ksqlDB. Each
+// piece of advice says how to write the same in Dataprism, and goes into the error's hint.
+
 extension ForeignText {
     var queryAdvice: [String] {
         [viewAdvice, tableWindowAdvice, groupWindowAdvice, ksqlWindowAdvice].compactMap(\.self)

@@ -1,6 +1,8 @@
 internal import Dataflow
 
-/// The functions, types and marks of other products' expressions.
+// Advice for a failed statement that uses another product's function names, type names or quotes. Each piece of advice
+// gives Dataprism's spelling, and goes into the error's hint.
+
 extension ForeignText {
     /// Returns advice on spellings of other products, but only on those that may have caused the failure.
     func spellingAdvice(on failure: Failure, hasBackticks: Bool) -> [String] {

@@ -1,7 +1,8 @@
 internal import Dataflow
 
-/// A statement that has failed, read loosely as one of Flink SQL, RisingWave, Materialize or ksqlDB. It is never run. See
-/// `docs/dialects.md`.
+/// Helps users who come from Flink SQL, RisingWave, Materialize or ksqlDB. When a statement has failed, this type reads
+/// its tokens loosely as one of these dialects, and gives advice on how to write it for Dataprism. The statement is
+/// never run. See `docs/dialects.md`.
 struct ForeignText {
     typealias Tokens = ArraySlice<Token>
 

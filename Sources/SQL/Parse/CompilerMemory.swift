@@ -1,10 +1,11 @@
 internal import Dataflow
 internal import Glibc
 
-/// Holds what a thread takes to compile one statement against the node's budget.
+/// Charges the memory that a thread uses to compile one statement to the node's budget, so that a huge statement is
+/// refused before it exhausts the node.
 ///
-/// The allocator keeps no count for a thread, but the kernel counts the new pages that it touches. Some of them are freed
-/// again, so no more count than the whole process has gained.
+/// The allocator keeps no count for a thread, but the kernel counts the new pages that the thread touches. Some of
+/// these are freed again, so the charge is limited to what the whole process has gained.
 struct CompilerMemory {
     /// Ordinary statements stay far below this, and are never refused.
     private static let freeBytes: Int = 16 << 20

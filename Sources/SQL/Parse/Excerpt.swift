@@ -2,11 +2,12 @@ internal import CPgQuery
 internal import Dataflow
 import Glibc
 
-/// Some tokens of a statement, for libpg_query to parse. That is PostgreSQL 15's own grammar.
+/// Hands a range of a statement's tokens to libpg_query, which is PostgreSQL 15's own parser, and maps all locations in
+/// the tree and in errors back to bytes of the statement as typed.
 ///
-/// Three things are added to the grammar of queries: the ``TimeJoins``, and a sub-query in FROM needs no alias, as in
-/// PostgreSQL 16. And `session(t PARTITION BY a, …)` is read as `session(t, a, …)`, also for processors. All places in the tree and in errors are bytes of the
-/// statement as typed.
+/// Syntax that this grammar lacks is rewritten first: the ``TimeJoins``, the ``ForeignClauses``, and a sub-query in
+/// FROM without an alias, which PostgreSQL 16 allows. `session(t PARTITION BY a, …)` is read as `session(t, a, …)`,
+/// also for processors.
 struct Excerpt {
     private let text: [UInt8]
     private let tokens: ArraySlice<Token>

@@ -1,6 +1,7 @@
 internal import CPgQuery
 
-/// A keyword of PostgreSQL's grammar.
+/// A keyword of PostgreSQL's grammar, with how far it is reserved. The list of all keywords is taken from libpg_query,
+/// so it always matches the parser.
 package struct Keyword: Sendable {
     package let word: String
     /// 0 for unreserved, 1 for no name of a function or type, 2 for only such a name, and 3 for reserved.

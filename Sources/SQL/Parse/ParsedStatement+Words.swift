@@ -1,3 +1,6 @@
+// Two facts about a parsed statement that are read from its tokens, and not from its tree: its first words, and how
+// many parameters (`$1` and so on) it has.
+
 extension ParsedStatement {
     /// The first words, in lower case.
     package func words(_ count: Int) -> [String] {
@@ -7,7 +10,7 @@ extension ParsedStatement {
     /// The highest number after a `$`.
     package var parameterCount: Int {
         guard map.original.contains(UInt8(ascii: "$")) else { return 0 }
-        // Those of a function are its own.
+        // In the definition of a function, `$1` is a parameter of the function, and not of the statement.
         if case .own(let own) = syntax, own is CreateFunction || own is ReplaceFunction { return 0 }
         let tokens: [Token] = Lexer.tokens(map.original)
         return zip(tokens, tokens.dropFirst()).reduce(0) { count, pair in

@@ -1,5 +1,8 @@
 internal import Dataflow
 
+// Substitutes a project's variables, written `${name}`, in SQL text before it is parsed. So the same files can serve
+// several environments.
+
 extension SQLText {
     /// The text with a value in the place of each `${name}`, except in comments. Within quotes, the value's own quotes are doubled.
     package static func filling(_ text: String, with variables: [String: String]) throws(SQLError) -> String {

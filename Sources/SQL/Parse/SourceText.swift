@@ -1,3 +1,6 @@
+// Finds and edits parts of SQL text by the locations in its syntax tree. Definitions are stored as the user wrote them,
+// so a change such as a rename edits the text and keeps everything else.
+
 /// A replacement of some bytes of a ``SourceText``. An empty range inserts.
 struct TextEdit {
     var range: Range<Int>

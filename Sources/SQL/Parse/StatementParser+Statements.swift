@@ -1,6 +1,9 @@
 internal import Dataflow
 
-/// Finds out whose statement it is: one of ours or PostgreSQL's. PREPARE and EXPLAIN may stand before both.
+// The entry point for parsing one statement. It first tries the statements that Dataprism adds (`CustomStatement`), and
+// then PostgreSQL's grammar. PREPARE and EXPLAIN may stand before both kinds. If all fail, it reports the error of the
+// grammar that came furthest.
+
 extension StatementParser {
     mutating func statement(_ own: [any CustomStatement.Type]) throws(Failure) -> StatementSyntax {
         guard rest.count > 3, begins("prepare"), !sees("PREPARE TRANSACTION") else { return try explainable(own) }

@@ -1,6 +1,9 @@
 internal import Dataflow
 
-/// DECLARE, FETCH, MOVE, CLOSE and COPY. They are read here, because their queries may be statements of our own.
+// Parses the statements that move rows between the client and the server: the cursor statements DECLARE, FETCH, MOVE
+// and CLOSE, and COPY. PostgreSQL's parser cannot read them, because they may contain one of Dataprism's own
+// statements, such as SUBSCRIBE.
+
 extension StatementParser {
     private static let queryWords: [String] = ["SELECT", "WITH", "VALUES", "TABLE", "(", "SUBSCRIBE"]
 

@@ -1,6 +1,9 @@
 internal import CPgQuery
 internal import Dataflow
 
+// Parses `ASOF JOIN` and `FOR SYSTEM_TIME AS OF`, which PostgreSQL's grammar lacks. `TimeJoins` rewrites them into
+// syntax that PostgreSQL accepts, with a special name as a mark, and `TreeReader` recognizes that mark in the tree.
+
 /// A join as of a time, as written.
 struct AsOfSyntax: Sendable {
     var left: FromSyntax

@@ -1,6 +1,9 @@
 internal import CPgQuery
 internal import Dataflow
 
+// Converts the constraints of a table (keys, foreign keys and checks) from libpg_query's parse tree into Dataprism's
+// `ConstraintSyntax`.
+
 /// A key, a foreign key or a check, as written.
 struct ConstraintSyntax: Sendable {
     /// Its name is empty if none was given, and it has no columns yet.

@@ -1,7 +1,9 @@
 internal import CPgQuery
 internal import Dataflow
 
-/// GROUP BY: plain expressions, GROUPING SETS, CUBE and ROLLUP.
+// Converts GROUP BY from libpg_query's parse tree into Dataprism's syntax. GROUPING SETS, CUBE and ROLLUP are expanded
+// into one plain list of sets, so the binder needs to know only that form.
+
 extension TreeReader {
     /// All expressions, and the requested sets of them. The sets are nil if there is one set with all expressions.
     mutating func grouping(_ nodes: [Node]) throws(Failure) -> (expressions: [ExpressionSyntax], sets: [[Int]]?) {

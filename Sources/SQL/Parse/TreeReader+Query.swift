@@ -1,6 +1,9 @@
 internal import CPgQuery
 internal import Dataflow
 
+// Converts a query from libpg_query's parse tree into Dataprism's `QuerySyntax`: WITH, the select list, FROM with its
+// joins, and set operations. Forms that Dataprism does not support are refused here.
+
 extension TreeReader {
     mutating func query(_ node: Node) throws(Failure) -> QuerySyntax {
         guard node.pointee.node_case == PG_QUERY__NODE__NODE_SELECT_STMT else {

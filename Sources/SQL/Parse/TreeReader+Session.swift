@@ -1,6 +1,10 @@
 internal import CPgQuery
 internal import Dataflow
 
+// Converts the statements that concern the client's session, such as SET, RESET, EXECUTE and DISCARD, from
+// libpg_query's parse tree into a `SessionCommand`. It also parses the list of types in PREPARE, and lists of names
+// such as a search path.
+
 extension TreeReader {
     /// A statement about the session. nil for other statements.
     mutating func sessionCommand(_ node: Node) throws(Failure) -> SessionCommand? {

@@ -1,6 +1,9 @@
 internal import CPgQuery
 internal import Dataflow
 
+// Converts a whole statement from libpg_query's parse tree into Dataprism's `StatementSyntax`. It dispatches on the
+// kind of statement, reads CREATE TABLE, CREATE VIEW and DROP itself, and refuses unsupported statements with a hint.
+
 extension TreeReader {
     /// Reads one statement.
     mutating func statement(_ node: Node) throws(Failure) -> StatementSyntax {

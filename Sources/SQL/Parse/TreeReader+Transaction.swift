@@ -1,5 +1,8 @@
 internal import CPgQuery
 
+// Converts BEGIN, COMMIT, ROLLBACK, savepoints and SET TRANSACTION from libpg_query's parse tree into a
+// `TransactionCommand`, which the session carries out.
+
 extension TreeReader {
     /// A statement about transactions. nil for other statements.
     func transactionCommand(_ node: Node) throws(Failure) -> TransactionCommand? {

@@ -1,6 +1,9 @@
 internal import CPgQuery
 internal import Dataflow
 
+// Converts the windows of window functions (`OVER (…)` and the WINDOW clause), with their frames, from libpg_query's
+// parse tree into Dataprism's `WindowSyntax`.
+
 extension TreeReader {
     /// The bits of PostgreSQL's frame options (see its parsenodes.h).
     private enum FrameOption {

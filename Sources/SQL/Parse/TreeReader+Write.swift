@@ -1,6 +1,9 @@
 internal import CPgQuery
 internal import Dataflow
 
+// Converts the statements that change rows (INSERT, UPDATE, DELETE, MERGE, TRUNCATE and CREATE TABLE AS) from
+// libpg_query's parse tree into Dataprism's `WriteSyntax`.
+
 extension TreeReader {
     private typealias List = (count: Int, items: UnsafeMutablePointer<Node?>?)
 

@@ -1,3 +1,6 @@
+// Walks the syntax tree of an expression, for code that looks for certain nodes, such as casts or sub-queries, before
+// the expression is bound.
+
 extension ExpressionSyntax {
     /// The expressions directly below this one. Those of sub-queries and of windows belong to other scopes, and are left out.
     private var operands: [ExpressionSyntax] {

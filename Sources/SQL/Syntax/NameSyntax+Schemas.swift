@@ -1,5 +1,8 @@
 package import Dataflow
 
+// Handles names that may have a schema, such as `shop.orders`: how they are split, which relation they find on the
+// search path, and how they are written back as SQL. At the end, constraints are written as SQL in the same way.
+
 extension NameSyntax {
     /// The only database.
     static let database: String = "dataprism"

@@ -1,6 +1,8 @@
 internal import Dataflow
 
-/// `MATCH_RECOGNIZE (…)`, as written.
+/// The syntax of a `MATCH_RECOGNIZE (…)` clause, which finds sequences of rows that match a pattern. PostgreSQL's
+/// grammar lacks the clause, so this type parses it itself. It also compiles the pattern into the steps of a
+/// ``RowPattern``.
 struct PatternSyntax: Sendable {
     indirect enum Term: Sendable {
         case variable(Int)

@@ -1,5 +1,6 @@
-/// The catalogue's functions that return sets of rows. There are no values of a row type, so their calls are rewritten
-/// with functions that give one column.
+/// Supports the functions of PostgreSQL's catalog that return sets of records, such as `aclexplode`, which database
+/// tools call. Dataprism has no values of a row type, so each such call is rewritten into calls that give one column
+/// each.
 enum RecordCalls {
     static let expandArray: String = "information_schema._pg_expandarray"
 

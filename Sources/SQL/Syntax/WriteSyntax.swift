@@ -1,4 +1,5 @@
-/// A statement that changes rows, as written.
+/// The syntax tree of a statement that changes rows, such as INSERT, UPDATE, DELETE or MERGE. No name in it is resolved
+/// yet: `WriteBinder` does that.
 indirect enum WriteSyntax: Sendable {
     case insert(InsertSyntax)
     case update(TargetSyntax, [AssignmentSyntax])

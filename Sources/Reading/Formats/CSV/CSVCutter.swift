@@ -1,4 +1,4 @@
-/// Finds the records of CSV. A quoted field may contain line ends.
+/// Splits CSV text into records. It cannot simply split at line ends, because a quoted field may contain them.
 struct CSVCutter {
     typealias Chunk = RecordCutter.Chunk
 
@@ -10,7 +10,7 @@ struct CSVCutter {
     private let hasSeveralColumns: Bool
     private let readsBlankLines: Bool
 
-    /// Each byte at its own place.
+    /// A table of all 256 bytes, in which each byte is at the index of its value.
     // SAFETY: it never changes.
     nonisolated(unsafe) private static let allBytes: UnsafeRawBufferPointer = {
         let bytes = UnsafeMutableRawBufferPointer.allocate(byteCount: 256, alignment: 1)

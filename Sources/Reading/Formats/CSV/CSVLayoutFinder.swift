@@ -1,4 +1,5 @@
-/// Works out the ``InputLayout`` of a CSV file or request from the beginning of its text.
+/// Detects how a CSV file or request is written, from the beginning of its text: the delimiter, the header, the decimal
+/// mark and the order of dates. So users need not state these as options. The result is an ``InputLayout``.
 struct CSVLayoutFinder {
     private let schema: TableSchema
     private let options: ReadingOptions

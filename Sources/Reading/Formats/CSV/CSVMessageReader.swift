@@ -1,4 +1,5 @@
-/// Reads messages that are one line of CSV each. The columns that the transport fills follow the line's fields.
+/// Reads the messages of a bus such as Kafka when each message is one line of CSV. The columns that the connector fills
+/// itself, such as the message's key, are appended after the line's fields.
 final class CSVMessageReader: RecordReader {
     private let table: TableSchema
     private let reader: CSVReader

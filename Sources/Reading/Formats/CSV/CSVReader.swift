@@ -28,7 +28,7 @@ final class CSVReader: RecordReader {
     private let folderTexts: [[UInt8]?]
     /// If only delimiters and numbers differ from the log's form: whether each field is a number to convert. Else it is empty.
     private var respelled: [Bool] = []
-    /// The same for the wide code, if it can take the layout.
+    /// The same conversion, described for the vectorized code in C. nil if that code cannot handle the layout.
     private var spelling: dp_spelling?
 
     init(_ layout: InputLayout, rules: ReadingRules = .newest) {
@@ -188,7 +188,7 @@ final class CSVReader: RecordReader {
         return rowBytes > 0
     }
 
-    /// Where so many more bytes of the row go.
+    /// Makes room for `size` more bytes in the row, and returns where they go.
     @inline(__always)
     private func room(_ size: Int) -> UnsafeMutablePointer<UInt8> {
         if rowBytes &+ size >= row.count { grow(to: 2 * (rowBytes + size) + 256) }

@@ -1,4 +1,6 @@
-/// Proposes a table for a file of CSV.
+// Proposes a table for a CSV file from a sample of it: finds the delimiter and the header, and guesses each column's
+// name and type.
+
 extension InputDescription {
     mutating func readFields(_ text: UnsafeRawBufferPointer, _ isWhole: Bool) -> Bool {
         schema.format = .csv

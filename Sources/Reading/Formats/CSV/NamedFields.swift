@@ -1,7 +1,7 @@
 /// Lets all versions of a table read each other's CSV records. A line of CSV in the log has the columns of the table's
 /// first version. A version with other columns writes ``mark`` and a JSON object instead of a line.
 final class NamedFields {
-    /// No text begins with it.
+    /// The first byte of a record that is a JSON object. No UTF-8 text begins with this byte.
     static let mark: UInt8 = 0xFE
 
     private let splitter: CSVReader = CSVReader(CSVRecordFormat.layout([], [:]))
@@ -35,7 +35,7 @@ final class NamedFields {
     }
 }
 
-/// Gives the lines that another reader makes the names of their fields.
+/// Wraps a CSV reader, and turns each line that it makes into a JSON object with the names of the fields.
 final class NamingReader: RecordReader {
     private let reader: any RecordReader
     private let fields: NamedFields

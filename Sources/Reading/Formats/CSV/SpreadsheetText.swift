@@ -1,6 +1,6 @@
 /// Keeps spreadsheets from running the texts of a CSV file as formulas.
 package enum SpreadsheetText {
-    /// Before a text, it tells spreadsheets that this is one.
+    /// An apostrophe before a cell's text tells spreadsheets that the cell is plain text.
     package static let mark: UInt8 = UInt8(ascii: "'")
 
     /// Whether a spreadsheet may take a cell with this text for a formula.

@@ -1,5 +1,6 @@
-/// Gives records that were written for one version of a table the names of the next version, and takes the fields of dropped
-/// columns out. It knows only the exact names, as statements write them.
+/// Rewrites records that were made for one version of a table so that its next version reads them correctly: fields get
+/// their columns' new names, and the fields of dropped columns are removed. It matches only exact names, as statements
+/// write them.
 package struct FieldRewriting: Sendable {
     /// For each field that the former version reads, its next name. Both are as they stand between quotes.
     private var names: [[UInt8]: [UInt8]] = [:]

@@ -1,4 +1,6 @@
-/// Proposes a table for a file of JSON.
+// Proposes a table for a JSON file from a sample of its objects: each field becomes a column, whose type is guessed
+// from the field's values.
+
 extension InputDescription {
     mutating func readObjects(_ text: UnsafeRawBufferPointer, _ isWhole: Bool) -> Bool {
         guard let layout = JSONLayoutFinder(text, isWhole: isWhole, for: schema).objects() else { return false }

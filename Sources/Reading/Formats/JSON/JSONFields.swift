@@ -1,4 +1,5 @@
-/// The fields of a JSON object as they stand in its text. What is in their values is not looked at.
+/// Splits the text of a JSON object into its top-level fields, without parsing or copying their values. It serves code
+/// that only needs to find, rename or add a field of a record.
 package struct JSONFields {
     package struct Field {
         /// Between its quotes, as it is written.
