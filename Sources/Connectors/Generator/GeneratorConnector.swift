@@ -2,7 +2,8 @@ internal import Actors
 internal import Dataflow
 internal import Reading
 
-/// Generates the events of the Nexmark benchmark. They depend only on the options.
+/// The connector `generator`, which makes the events of the Nexmark benchmark (people, auctions and bids), so that a
+/// pipeline can run without outside data. The events depend only on the options, so every run gets the same events.
 struct GeneratorConnector: ConnectorKind {
     private static let kinds = GeneratorTopic.Entity.allCases.map(\.rawValue)
 
@@ -21,7 +22,7 @@ struct GeneratorConnector: ConnectorKind {
             ConnectorOption(
                 "events_per_second", .integer(1...1_000_000_000), "Events per second of event time.", standard: "10000"
             ).kept(as: "event_rate"),
-            // It is fixed, so that the events depend only on the options.
+            // The default time is fixed, so that the events depend only on the options.
             ConnectorOption("base_time", .timestamp, "The time of event 0.", standard: "2026-01-01 00:00:00"),
             ConnectorOption(
                 "partitions", .integer(1...Int64(ConnectorOption.partitionsMax)), "How many partitions the topic has.",

@@ -1,7 +1,8 @@
 internal import Actors
 internal import Dataflow
 
-/// The events of the Nexmark generator, by its options. Tables of one topic differ only in the kind of events.
+/// The virtual topic of the Nexmark generator. Its events are computed from their offsets whenever they are read, so
+/// the log stores nothing. The tables of one topic differ only in the kind of events that they get.
 struct GeneratorTopic: ComputedTopic, Hashable {
     var configuration: NexmarkConfiguration
     /// Events per second. 0 means as fast as possible.
@@ -35,7 +36,7 @@ struct GeneratorTopic: ComputedTopic, Hashable {
             partitions: Int(try options.integer("partitions") ?? 1))
     }
 
-    /// How many events exist so many microseconds after the table was created.
+    /// Returns how many events exist `age` microseconds after the table was created.
     func events(after age: Int64) -> Int64 {
         let most = min(count ?? .max, Self.eventsMax)
         guard rate > 0 else { return most }

@@ -3,10 +3,11 @@ internal import AsyncHTTPClient
 internal import Foundation
 internal import NIOCore
 
-/// The host and port of a URL, and the one place where a request is tried at each of a host's addresses.
+/// Sends an HTTP request to a host's checked addresses, trying one after the other. Connectors send through this type
+/// so that DNS cannot lead a request to an address that the node's settings forbid.
 ///
-/// A caller first asks which addresses the node's settings allow, usually with ``OutboundAccess/addresses(of:)``, and
-/// then sends to exactly these. The host's name is not resolved again in between, and redirects are not followed.
+/// A caller first asks which addresses are allowed, usually with ``OutboundAccess/addresses(of:)``, and then sends to
+/// exactly these. The host's name is not resolved again in between, and redirects are not followed.
 struct HTTPEndpoint: Sendable {
     /// Says why no address has answered a request.
     struct Failure: Error {

@@ -5,7 +5,8 @@ internal import NIOCore
 internal import NIOHTTP1
 internal import NIOSSL
 
-/// Posts what sinks send to servers, where the node's settings allow it.
+/// The real ``Poster``, which posts the requests of HTTP sinks, but only to hosts that the node's ``PostTargets``
+/// allow. This file also resolves host names, and caches the HTTP clients that are pinned to one address.
 package struct HTTPPoster: Poster {
     private let targets: PostTargets
 
@@ -90,12 +91,13 @@ package struct HTTPPoster: Poster {
 
 /// An address of a host.
 struct HostAddress: Sendable, Equatable {
-    /// As it is written in a URL, without brackets.
+    /// The address as it is written in a URL, without brackets.
     var text: String
-    /// 4 or 16.
+    /// The address in binary: 4 bytes for IPv4, and 16 for IPv6.
     var bytes: [UInt8]
 
-    /// Asks the system, on a thread that may wait; none if it knows none.
+    /// Resolves a host's name on a thread of its own, because the call blocks. Returns no addresses for an unknown
+    /// host.
     static func all(of host: String) async -> [HostAddress] {
         await withCheckedContinuation { continuation in
             Thread.detachNewThread { continuation.resume(returning: look(host)) }
@@ -140,15 +142,15 @@ actor PostClients {
 
     private var clients: [(host: String, address: String, client: HTTPClient)] = []
 
-    /// The oldest goes when there are more.
+    /// The most clients that are kept. Beyond that, the oldest client is shut down.
     private static let clientsMax = 32
 
     func client(for host: String, at address: String) async -> HTTPClient {
         if let known = clients.first(where: { $0.host == host && $0.address == address }) { return known.client }
-        // Elsewhere is not where the sink was told to post.
+        // A redirect would lead to a host that the sink was not told to post to.
         var configuration = HTTPClient.Configuration(
             redirectConfiguration: .disallow, timeout: .init(connect: .seconds(5)))
-        // Its users have limits of their own.
+        // The callers limit their own concurrency.
         configuration.connectionPool.concurrentHTTP1ConnectionsPerHostSoftLimit = 4_096
         if address != host { configuration.dnsOverride = [host: address] }
         if let path: String = ProcessInfo.processInfo.environment["SSL_CERT_FILE"], access(path, R_OK) == 0 {
@@ -163,7 +165,7 @@ actor PostClients {
             do {
                 try await oldest.shutdown()
             } catch {
-                // A request of it fails, and is made again.
+                // A request that still uses the old client fails, and is made again.
             }
         }
         return client

@@ -42,8 +42,9 @@ actor HTTPSink: SinkTarget {
     /// Returns false if a batch was recorded, because the sink cannot know whether that batch has arrived.
     func open(_ last: SinkRecord?) -> Bool { last == nil }
 
-    /// The note is the number of requests, because with other workers the same batch may count its rows otherwise. A comma
-    /// and a random text for its keys follow. So no copy of this log and no other log makes the same keys.
+    /// Returns the note that the log stores for the batch: the number of requests, a comma, and a random text for the
+    /// idempotency keys. The number is stored because with other workers the same batch may count its rows otherwise.
+    /// The random text keeps every other log, even a copy of this log, from making the same keys.
     ///
     /// A batch that an early release has recorded may have a note with only the number, with or without a plus before
     /// it. Such a batch is repeated with the keys that it had then.
@@ -117,7 +118,7 @@ actor HTTPSink: SinkTarget {
         return try await poster.post(body, to: url, headers: own + given)
     }
 
-    /// The headers of a text with a line for each. What is wrong is said without them: they are secret.
+    /// Parses a text with one header on each line. An error does not quote the line, because the headers are secret.
     static func headers(_ text: String, of owner: String = "sink") throws(ConnectorError) -> [(
         name: String, value: String
     )] {

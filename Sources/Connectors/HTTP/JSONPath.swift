@@ -1,7 +1,8 @@
 internal import Foundation
 internal import Reading
 
-/// The place of a value in a JSON document, such as `data.items` or `$.results[0].id`. A name may itself have dots. A
+/// Finds a value in a JSON text by a path such as `data.items` or `$.results[0].id`, without building a tree.
+/// Connectors use it for options that name a field, and to read servers' answers. A name may itself have dots, and a
 /// negative index counts from the end.
 struct JSONPath {
     let text: String

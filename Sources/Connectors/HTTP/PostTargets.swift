@@ -3,7 +3,8 @@ package import Actors
 /// The hosts that sinks may post to. The restriction keeps the author of a statement from using the node to reach
 /// servers that the author could not reach directly.
 package struct PostTargets: Sendable, Equatable {
-    /// `host` or `host:port`, where `*.example.com` stands for all hosts below it; empty for all servers but those that ``refusal(of:)`` names.
+    /// The allowed hosts, each as `host` or `host:port`, where `*.example.com` stands for all hosts below that domain.
+    /// If the set is empty, all servers are allowed except those that ``refusal(of:)`` refuses.
     private let named: Set<String>
     /// Whether sinks may post to the node's own machine. That is harmless if only users of this machine reach the node,
     /// because they can reach the machine's other ports anyway.
@@ -23,9 +24,8 @@ package struct PostTargets: Sendable, Equatable {
         allowsOwnMachine = !servesOthers
     }
 
-    /// Whether the addresses of a host need no look, because the operator has named it.
-    ///
-    /// - Returns: nil if it is refused, since others are named.
+    /// Returns true if the operator has named the host, false if no host is named and its addresses must be checked,
+    /// and nil if the host is refused because only other hosts are named.
     package func isNamed(_ host: String, port: Int) -> Bool? {
         let host = host.lowercased()
         for name in [host, "\(host):\(port)"] {
@@ -36,7 +36,7 @@ package struct PostTargets: Sendable, Equatable {
         return named.isEmpty ? false : nil
     }
 
-    /// Why nothing is posted to an address of 4 or 16 bytes; nil if it is.
+    /// Returns why nothing may be posted to an address of 4 or 16 bytes, or nil if posting is allowed.
     package func refusal(of address: [UInt8]) -> String? {
         // IPv4 in IPv6, as it is or for a translator.
         let prefixes: [[UInt8]] = [
@@ -52,7 +52,7 @@ package struct PostTargets: Sendable, Equatable {
             isLocal = address.starts(with: [169, 254])
         } else {
             isOwn = address.dropLast().allSatisfy { $0 == 0 } && (address.last ?? 0) <= 1
-            // fd00:ec2::/32 is a cloud's.
+            // AWS has its metadata service in fd00:ec2::/32.
             isLocal = address[0] == 0xFE && address[1] & 0xC0 == 0x80 || address.starts(with: [0xFD, 0, 0x0E, 0xC2])
         }
         if isLocal { return "an address where clouds keep their machines' credentials" }

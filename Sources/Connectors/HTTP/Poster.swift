@@ -1,7 +1,8 @@
 package import Actors
 internal import Glibc
 
-/// Posts data to servers over HTTP.
+/// Posts data to servers over HTTP. ``HTTPSink`` sends through this protocol, so that the sink is independent of the
+/// network code in ``HTTPPoster``.
 package protocol Poster: Sendable {
     /// Redirects are not followed.
     ///

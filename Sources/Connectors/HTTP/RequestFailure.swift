@@ -4,7 +4,8 @@ internal import NIOCore
 internal import NIOPosix
 internal import NIOSSL
 
-/// Describes the errors of HTTP requests in plain words.
+/// Interprets the errors of the HTTP client library for connectors: it puts them in plain words for users, and says
+/// whether a failed request may have reached the server, which decides whether a retry is safe.
 package enum RequestFailure {
     /// Returns whether the request may have reached the server. It has not if no connection was made.
     static func mayHaveArrived(_ error: any Error) -> Bool {

@@ -21,13 +21,13 @@ package enum ServerIdentity {
         channel.nioSSL_peerCertificate().flatMapThrowing { certificate in
             guard let certificate, try fits(certificate, host) else { throw Mismatch(host: host) }
         }.flatMapErrorThrowing { error in
-            // It is without TLS.
+            // A connection without TLS has no certificate to check.
             guard error as? ChannelPipelineError == .notFound else { throw error }
         }
     }
 
     private static func fits(_ certificate: NIOSSLCertificate, _ given: String) throws -> Bool {
-        // NIOSSL has compared its common name then.
+        // For a certificate without alternative names, NIOSSL has already compared the common name.
         if certificate._subjectAlternativeNames().isEmpty { return true }
         let parsed: OpaquePointer? = try certificate.toDERBytes().withUnsafeBufferPointer { bytes in
             var start: UnsafePointer<UInt8>? = bytes.baseAddress

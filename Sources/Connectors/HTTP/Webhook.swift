@@ -16,7 +16,7 @@ package struct Webhook: Sendable, Equatable {
         /// The delivery's id, which is the same for each try of the sender and has at most 128 bytes. It is nil if the
         /// sender gives no id.
         package var key: String?
-        /// Slack tries an address with a text that must come back. That is no record.
+        /// The text with which Slack tests a webhook's address. It must be sent back, and is not stored as a record.
         package var challenge: String?
         /// The event, if it came in a form.
         package var payload: [UInt8]?
@@ -27,7 +27,8 @@ package struct Webhook: Sendable, Equatable {
         package var reason: String
     }
 
-    /// Anybody can send a body, before its signature is known to fit. GitHub's largest have this size.
+    /// The size limit of a webhook's body, which anybody can send before the signature is checked. GitHub's largest
+    /// bodies have this size.
     package static let bodyBytesMax: Int = 25 << 20
 
     static let options: [ConnectorOption] = [

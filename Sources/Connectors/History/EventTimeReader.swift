@@ -3,7 +3,9 @@ internal import Dataflow
 internal import Log
 internal import Reading
 
-/// Reads records as their table will, before they are in the log. It judges no record as late or early.
+/// Decodes records to find their event times before the records are in the log. Loading a source's history (older
+/// records from files) needs the times to sort the records and to skip duplicates. The reader judges no record as late
+/// or early.
 final class EventTimeReader {
     private let table: TableSchema
     private let decoder: SourceDecoder

@@ -1,7 +1,10 @@
 internal import Actors
 internal import Dataflow
 
-/// Gives the options of a ``SourceHistory`` to the connectors whose sources can read their input again from its start.
+// A *history* is a set of files with a source's older records, which is loaded before the live input is read. This file
+// adds the options for a history to the Kafka and file connectors, whose sources can read their input again from its
+// start, and wraps such a source in a `HistorySource`.
+
 extension FileConnector: HistoryLoader {
     private static let connectorsWithHistory: Set<String> = ["kafka", "file"]
 

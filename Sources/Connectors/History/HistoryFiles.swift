@@ -3,7 +3,9 @@ internal import Dataflow
 internal import Log
 internal import Reading
 
-/// Reads the files of a history in the order of their names, and makes records of them in the form that the table's topic holds.
+/// Reads the files of a source's *history*: older records, in a folder or a bucket, that are loaded before the live
+/// input. The files are read in the order of their names, and their records are converted to the form that the table's
+/// topic holds.
 struct HistoryFiles: Sendable {
     let history: SourceHistory
     let table: FedTable

@@ -1,8 +1,9 @@
 internal import Actors
 internal import Dataflow
 
-/// Records how much of a history has been loaded into the log. It is appended together with the records that it covers.
-/// This is a stored format.
+/// Records how much of a source's history (older records from files) has been loaded into the log, so that the load can
+/// continue after a crash. It is appended together with the records that it covers. The *seam* is the event time at
+/// which the live input takes over from the files. This is a stored format.
 struct HistoryProgress: Codable, Sendable {
     /// The options with which the history was last read.
     var path: String

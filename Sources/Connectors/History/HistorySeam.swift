@@ -4,10 +4,11 @@ internal import Log
 internal import Reading
 internal import Synchronization
 
-/// Keeps the live records out of the log whose event times the history has covered.
+/// Filters a source's live input after its history (older records from files) was loaded. The two inputs overlap in
+/// time, so this filter drops the live records whose event times the history has covered.
 ///
-/// While a task works through the overlap, such records are duplicates, and are only counted. One that comes long after that
-/// is probably not in the files. It becomes a dead letter, so that it is not lost without a trace.
+/// While a task works through the overlap, such records are duplicates, and are only counted. A record that comes long
+/// after that is probably not in the files. It becomes a dead letter, so that it is not lost without a trace.
 final class HistorySeam: RecordFilter {
     private struct State {
         let reader: EventTimeReader

@@ -3,10 +3,12 @@ internal import Dataflow
 internal import Log
 internal import Reading
 
-/// Appends the records of a history in the order of their event times, and then runs the live source behind a ``HistorySeam``.
+/// A source that first loads a *history* (files with older records) in the order of event times, and then runs the live
+/// source, such as a Kafka topic. The *seam* is the event time at which the live input takes over. A ``HistorySeam``
+/// drops the live records that the history has covered.
 ///
-/// The first task loads the history while the others wait. That happens once in the life of the table's topic: a reset
-/// moves only the live source. See docs/decisions/0134-history-and-finished-input.md.
+/// The first task loads the history while the other tasks wait. That happens once in the life of the table's topic: a
+/// reset moves only the live source. See docs/decisions/0134-history-and-finished-input.md.
 struct HistorySource: DividedSource {
     let live: any DividedSource
     let files: HistoryFiles
@@ -212,7 +214,7 @@ struct HistorySource: DividedSource {
         return try await OverlapSearch(for: counts, table).run(in: source, task, until: isEnough)
     }
 
-    /// nil if the live input has all records that were looked for.
+    /// Describes the records that the live input lacks, or returns nil if it has all that were looked for.
     private func gap(in found: OverlapSearch.Findings) -> String? {
         guard let lacking: ClosedRange<Int64> = found.counts.lacking else { return nil }
         let start: String = table.schema.options["start"] == nil ? "" : " behind its option start"

@@ -3,7 +3,9 @@ internal import Dataflow
 internal import Log
 internal import Synchronization
 
-/// Looks through a live input for the records that the files of a history have near the seam, and appends nothing.
+/// Checks that no records are lost at the *seam*, the event time at which a source switches from its history files to
+/// its live input. It previews the live input, without appending anything, and looks for the records that the files
+/// have near the seam.
 final class OverlapSearch: RecordFilter {
     struct Findings: Sendable {
         /// The files' records that were not found.

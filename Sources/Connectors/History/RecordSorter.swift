@@ -2,7 +2,8 @@ internal import Actors
 internal import Glibc
 internal import Log
 
-/// Sorts any number of records by their times, in little memory. Records with the same time keep their order.
+/// An external merge sort, which puts the records of a source's history files in the order of their event times, in
+/// little memory. Records with the same time keep their order.
 ///
 /// It writes sorted *runs* to a temporary file, and then merges them. Add all records before taking the first.
 final class RecordSorter {

@@ -1,8 +1,10 @@
 internal import Dataflow
 
-/// How many records the files of a history have in each second near the seam, and how many of these the live input lacks.
+/// Counts, for each second, the records that a source's history files have near the *seam*: the event time at which the
+/// live input takes over. The live input's records are then subtracted, and any count that is left is a gap.
 ///
-/// Counts show a gap that the live input's first time would not, such as one partition whose oldest records are deleted.
+/// Counts show a gap that the live input's first time would not, such as one partition whose oldest records are
+/// deleted.
 struct SeamCounts: Sendable {
     /// The count for each second, by the second's first microsecond.
     private var counts: [Int64: Int] = [:]

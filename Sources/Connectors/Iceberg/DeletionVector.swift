@@ -1,7 +1,8 @@
 internal import CZlib
 internal import Lake
 
-/// The deleted positions of one data file in Iceberg's format 3: a Roaring bitmap between a length and a checksum.
+/// Decodes a deletion vector of Iceberg's format 3, which lists the deleted rows of one data file, so that a source can
+/// leave these rows out. A vector is a Roaring bitmap between a length and a checksum.
 struct DeletionVector {
     /// The positions of the deleted rows, in ascending order.
     private(set) var positions: [Int64] = []

@@ -4,6 +4,9 @@ internal import Foundation
 internal import Lake
 internal import NIOPosix
 
+// The storage beneath Iceberg tables and the log's archive. `FileStore` hides whether their files lie in a bucket or on
+// a disk, and this file implements it for a local folder and for a subfolder of another store.
+
 /// The ``FileStore`` for a local folder. The calls that block on the disk run on other threads.
 struct FolderStore: FileStore {
     let address: String
@@ -62,7 +65,7 @@ struct FolderStore: FileStore {
     func write(_ bytes: [UInt8], as name: String, isNew: Bool) async throws {
         try await onDisk(name) { path in
             try Self.make(Self.parent(path))
-            // What a crash leaves begins like the file, and is cleaned up like it.
+            // A draft that a crash leaves behind has the file's name as its prefix, so the clean-up finds it too.
             let draft: String = "\(path).\(UInt64.random(in: 0 ... .max)).tmp"
             let file = try DurableFile<LakeError>(draft, .new(mode: 0o640)) { Self.error(code: $0.code) }
             defer { unlink(draft) }
@@ -97,7 +100,7 @@ struct FolderStore: FileStore {
 }
 
 extension Range<Int> {
-    /// A few bytes of a table's metadata can ask for any amount of memory.
+    /// Refuses a range of more than 1 GiB, because a few bytes of a table's metadata can ask for any amount of memory.
     func checkSize() throws {
         guard count > 1 << 30 else { return }
         throw LakeError(
@@ -131,7 +134,8 @@ struct InnerStore: FileStore {
 }
 
 extension FileStore {
-    /// The name of a file that a table's metadata points at. That may come from anybody, so it must not lead elsewhere.
+    /// Returns the store's name for a path from a table's metadata. Anybody may have written that path, so a path
+    /// outside of the store is refused.
     func name(of path: String) throws -> String {
         let plain: String = IcebergTable.plain(path)
         guard plain.hasPrefix(address),

@@ -1,7 +1,8 @@
 package import Actors
 package import Lake
 
-/// Stores the log's archive in a folder or a bucket, with one Iceberg table for each topic.
+/// Stores the log's archive (the long-term copy of its records) in a folder or a bucket. Each topic's files are
+/// published as one Iceberg table, so that other engines can query them.
 package struct IcebergArchive: ArchiveLocation {
     package var home: String = ""
     package let files: any FileStore
@@ -96,7 +97,8 @@ package struct IcebergArchive: ArchiveLocation {
             return change
         }
 
-        /// The metadata has whole addresses. So it is made anew if the archive was moved, as it is if it was damaged.
+        /// Opens or creates the table. Iceberg's metadata has absolute addresses, so it is made anew if the archive was
+        /// moved, and also if it was damaged.
         private func open(_ fields: [LakeField]) async throws -> (IcebergTable, isNew: Bool) {
             if let table: IcebergTable = known.take() {
                 try await table.refresh()

@@ -1,6 +1,8 @@
 internal import Dataflow
 
-/// What a source knows of its table's fields, besides their numbers. This is a stored format.
+/// Tracks how the fields of an Iceberg table relate to the columns of the source that reads it ("our" columns). With
+/// this state the source notices fields that were added, dropped, replaced or retyped, and whether it must copy the
+/// table again. This is a stored format.
 struct IcebergBinding: Equatable, Codable {
     /// The number of each field, by its name in the last schema that the source has gone on with.
     private var seen: [String: Int] = [:]
@@ -26,7 +28,7 @@ struct IcebergBinding: Equatable, Codable {
             {
                 change = SchemaChange(.replaced, Self.column(namesake, as: own), token: "\(own.name) \(other)")
                 known = namesake
-                // Without a key, it cannot be copied again.
+                // A table without a key cannot be copied again, so it takes the new field at once.
                 if schema.primaryKey.isEmpty || schema.use?.accepted.contains(change?.token ?? "") == true {
                     ids[own.name] = other
                     change = nil

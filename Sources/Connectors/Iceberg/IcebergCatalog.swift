@@ -9,9 +9,10 @@ protocol IcebergCatalog: AnyObject {
     func load() async throws -> JSONTree?
     func create(_ draft: IcebergTable.Draft) async throws -> JSONTree
 
-    /// It is a `conflict` if the table has changed since `base`. After any error, the commit may have happened.
+    /// Commits updates. Throws a `conflict` if the table has changed since `base`. After any error, the commit may have
+    /// happened.
     ///
-    /// - Parameter updates: as Iceberg's REST protocol has them.
+    /// - Parameter updates: the updates, in the form of Iceberg's REST protocol.
     func commit(_ updates: [JSONTree], on base: JSONTree) async throws -> JSONTree
 
     /// Where a table with this location may have files.
@@ -100,7 +101,7 @@ final class FolderCatalog: IcebergCatalog {
         for update in updates { Self.apply(update, to: &table) }
         let version: Int = (known?.version ?? 0) + 1
         try await store.write(Array(table.json.utf8), as: Self.name(version), isNew: true)
-        // The number may have been free only because it is so old.
+        // The version's number may have been free only because an old file with that number was cleaned up.
         let names: [String] = Array(try await store.list("metadata/v").keys)
         guard Self.newest(among: names)?.version == version else {
             throw LakeError(.conflict, "another writer has changed the table")

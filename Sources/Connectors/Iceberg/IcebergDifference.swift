@@ -1,7 +1,7 @@
 internal import Lake
 
-/// Computes the rows that were removed and added between two snapshots of a table, whichever kind of deletes the
-/// table's writers use.
+/// Computes the rows that were removed and added between two snapshots of an Iceberg table, whichever kind of deletes
+/// the table's writers use. ``IcebergSource`` appends this difference to the log for each new snapshot.
 final class IcebergDifference {
     /// Rows of one file. Of an equality delete file, they are keys that go.
     struct Part {
@@ -38,7 +38,8 @@ final class IcebergDifference {
     /// The keys that go and do not come again. nil until they are needed.
     private var lostKeys: Set<RowHash>?
 
-    /// Whether a snapshot is an append or a compaction. Some writers label others so, too, so the files must agree.
+    /// Whether a snapshot is an append or a compaction. Some writers give these labels to other snapshots too, so the
+    /// files are checked as well.
     static func keepsAllRows(_ snapshot: JSONTree, of table: IcebergTable) async throws -> Bool {
         let id: Int? = snapshot["snapshot-id"].integer
         let label: String? = snapshot["summary"]["operation"].string
@@ -136,7 +137,8 @@ final class IcebergDifference {
         return side
     }
 
-    /// The sorted positions of a part's rows if its file stays, and else of all other rows.
+    /// Returns sorted row positions in the part's file: the part's own rows if the file is in both snapshots, and
+    /// otherwise the rows to leave out.
     func positions(of part: Part) async throws -> [Int64] {
         guard part.file.content == .data else { return [] }
         guard !part.restores else { return try await restored(in: part.file) }

@@ -2,6 +2,9 @@ internal import Actors
 internal import Dataflow
 internal import Lake
 
+// Reads and writes Iceberg's manifests and manifest lists: the Avro files that say which data files and delete files
+// make up a snapshot of a table.
+
 /// A data file or a delete file, as a manifest lists it.
 struct IcebergFile: Sendable {
     enum Content: Int { case data, positionDeletes, equalityDeletes }
@@ -29,9 +32,9 @@ struct IcebergFile: Sendable {
     /// If it is a deletion vector. One file may have several.
     var vector: (dataFile: String, bytes: Range<Int>)?
 
-    /// False if their bounds show that no two rows agree in these fields.
+    /// Returns false if the two files' bounds show that no two of their rows agree in these fields.
     ///
-    /// - Parameter types: by the fields' ids.
+    /// - Parameter types: the fields' types, by their ids.
     func mayShare(_ types: [Int: JSONTree], with other: IcebergFile) -> Bool {
         func number(_ bytes: [UInt8]) -> Int {
             bytes.reversed().reduce(bytes.last ?? 0 < 0x80 ? 0 : -1) { $0 << 8 | Int($1) }

@@ -1,7 +1,8 @@
 internal import Dataflow
 internal import Lake
 
-/// Divides the rows that a sink writes among a table's partitions, according to the table's partition spec.
+/// Divides the rows that an Iceberg sink writes among the table's partitions, according to the table's partition spec.
+/// It also parses the option `partition_by`, and encodes partition values for manifests.
 struct IcebergPartitions {
     let id: Int
     let fields: [JSONTree]

@@ -2,8 +2,9 @@ internal import Reading
 internal import Dataflow
 internal import Lake
 
-/// Maps the fields of a table to the columns of one of its data files. Iceberg's specification calls this column
-/// projection.
+/// Maps the current fields of an Iceberg table to the columns of one of its data files, which may have been written
+/// under an older schema. A source needs this to read renamed, retyped and added fields. Iceberg's specification calls
+/// this column projection.
 struct IcebergProjection {
     private typealias Stored = ParquetFooter.Outline.Field
 

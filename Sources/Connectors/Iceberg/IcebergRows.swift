@@ -188,7 +188,9 @@ final class IcebergRows {
         if isIndexed { indexed = table.metadata["current-snapshot-id"] }
     }
 
-    /// - Parameter hasDeletes: whether the files that it knows are up to date.
+    /// Brings the index of rows up to date with the table's data files.
+    ///
+    /// - Parameter hasDeletes: whether the files that are already indexed have all their deletes.
     private func updateIndex(_ files: [IcebergFile], _ fields: [LakeField], hasDeletes: Bool) async throws {
         let data: [IcebergFile] = files.filter { $0.content == .data }
         let (paths, count): (Set<String>, Int) = (Set(data.map(\.path)), data.map(\.rows).reduce(0, +))

@@ -64,7 +64,7 @@ actor IcebergSink: SinkTarget {
             }
     }
 
-    /// Runs a step on the table as it is now, and again if another engine was first.
+    /// Runs a step on the table as it is now, and repeats the step if another engine has committed first.
     private func step<Value: Sendable>(
         creates: Bool = false, _ body: @escaping @Sendable (isolated IcebergSink, IcebergRows) async throws -> Value
     ) async throws(ConnectorError) -> Value {
@@ -163,7 +163,8 @@ actor IcebergSink: SinkTarget {
     func prepare(_ batch: SinkBatch) async throws(ConnectorError) -> String? {
         if let note: String = batch.record.note { return note }
         return try await step { own, rows in
-            // What fails here is not recorded, so the next try has the corrections since.
+            // A batch that fails here is not recorded, so the next try includes the corrections that were made
+            // meanwhile.
             try rows.check(batch.changes)
             return "\(own.expected ?? "-").\(Self.newMark)"
         }
@@ -187,7 +188,8 @@ actor IcebergSink: SinkTarget {
         }
     }
 
-    /// The rows have arrived, so a store that refuses this stops nothing.
+    /// Expires old snapshots and deletes unused files. The rows have arrived by then, so a store's refusal only gives a
+    /// note.
     private func cleanUp(_ table: IcebergTable) async throws {
         let kept: [JSONTree] = table.history(atLeast: snapshotsKept)
         // S3 Tables deletes files itself. But it keeps snapshots for days, and limits the metadata that lists them.

@@ -4,7 +4,8 @@ internal import Lake
 internal import Log
 internal import Reading
 
-/// Copies a table's current snapshot, and then appends the difference that each later one makes.
+/// The source that reads an Apache Iceberg table. It copies the table's current snapshot into the log, and then polls
+/// for new snapshots and appends the rows that each has added or removed.
 struct IcebergSource: SplitSource {
     /// How far the source has read the table. This is a stored format.
     private struct Position: Codable {
@@ -12,7 +13,7 @@ struct IcebergSource: SplitSource {
         var table: String?
         /// The snapshot that the log has whole, and the one that is being read.
         var done, next: Int?
-        /// Where that goes on: the number of a ``Part``, and a position in its file.
+        /// Where the reading of `next` continues: the index of a ``Part``, and a row in that part's file.
         var part: Int = 0
         var row: Int = 0
         /// The end offsets of the source's partitions before a copy into a table with a key. Older rows are removed

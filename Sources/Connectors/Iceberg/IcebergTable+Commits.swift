@@ -2,6 +2,9 @@ internal import Dataflow
 internal import Lake
 internal import Log
 
+// The writing half of `IcebergTable`, which sinks and the archive use. It stores data and delete files, commits them as
+// a new snapshot with its manifests, and expires old snapshots.
+
 extension IcebergTable {
     /// The change that one new snapshot makes to the table.
     struct Change {
@@ -17,7 +20,7 @@ extension IcebergTable {
         var dropsKey: Bool = false
     }
 
-    /// A manifest with fewer files is merged into the next snapshot's. None gets more than the second number.
+    /// A manifest with fewer than `least` files is merged into the next snapshot's. No manifest gets more than `most`.
     private static let manifestFiles: (least: Int, most: Int) = (128, 1024)
 
     /// Begins the names of the files that are written for this table. It is the random end of the table's id, because
@@ -224,7 +227,7 @@ extension IcebergTable {
         }
         let named: [JSONTree] = (kept + others).map { $0["snapshot-id"] }
         let mayDelete: Bool = metadata["properties"]["gc.enabled"].string != "false"
-        // Another engine may be about to publish a newer one.
+        // Newer snapshots stay, because another engine may be about to publish such a snapshot.
         let oldest: Int = kept.last?["sequence-number"].integer ?? 0
         let old: [JSONTree] = snapshots.filter {
             mayDelete && !named.contains($0["snapshot-id"]) && $0["sequence-number"].integer ?? 0 < oldest

@@ -1,7 +1,8 @@
 internal import Dataflow
 internal import Lake
 
-/// A JSON value that can be modified. It preserves what other engines have written, including numbers of 64 bits.
+/// A mutable JSON value for Iceberg's table metadata. Unlike a `Codable` type, it preserves the members that other
+/// engines have written and Dataprism does not know, and it keeps numbers of 64 bits exact.
 enum JSONTree: Sendable, Equatable {
     /// A number, `true`, `false` or `null`.
     case word(String)

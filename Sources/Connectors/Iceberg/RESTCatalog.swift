@@ -5,7 +5,8 @@ internal import Lake
 internal import NIOCore
 internal import NIOHTTP1
 
-/// A table of a server that speaks Iceberg's REST protocol.
+/// The ``IcebergCatalog`` for a table in a catalog server that speaks Iceberg's REST protocol. It loads, creates and
+/// commits the table's metadata over HTTP, and logs in with a token, with OAuth or with AWS signatures.
 final class RESTCatalog: IcebergCatalog {
     private let access: IcebergAccess
     private let url: String
@@ -13,7 +14,7 @@ final class RESTCatalog: IcebergCatalog {
     private let name: String
     /// The URL of its namespaces, once the server has told it.
     private var root: String?
-    /// What the client's secret was exchanged for.
+    /// The OAuth token that the client's secret was exchanged for.
     private var token: OAuthClient.Token?
     /// What the server has said of the table's bucket.
     private var vended: [String: String] = [:]
@@ -34,7 +35,7 @@ final class RESTCatalog: IcebergCatalog {
         return new
     }
 
-    /// It also notes the key for the table's files.
+    /// Returns the table's metadata from an answer, and keeps the storage credentials that came with it.
     private func metadata(in answer: JSONTree) -> JSONTree {
         let location: String = (answer["metadata"]["location"].string ?? "") + "/"
         let keys: [JSONTree] = answer["storage-credentials"].elements.filter {

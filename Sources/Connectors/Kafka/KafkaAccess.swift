@@ -18,8 +18,9 @@ struct KafkaAccess: Sendable {
         "brokers", .address, "The brokers of the Kafka cluster, separated by commas.",
         example: "brokers = 'localhost:9092'")
 
-    /// Properties of librdkafka, with `_` for each dot. Others run commands, load libraries, or tell whether a file exists
-    /// (`sasl.kerberos.kinit.cmd`, `plugin.library.paths`, `ssl.ca.location`): no statement sets those.
+    /// The librdkafka properties that a statement may set, with `_` for each dot. The list is closed, because other
+    /// properties run commands, load libraries, or reveal whether a file exists (`sasl.kerberos.kinit.cmd`,
+    /// `plugin.library.paths`, `ssl.ca.location`).
     static let properties: [ConnectorOption] = [
         ConnectorOption(
             "security_protocol", .oneOf(["plaintext", "ssl", "sasl_plaintext", "sasl_ssl"]),

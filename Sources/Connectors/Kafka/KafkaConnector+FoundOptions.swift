@@ -3,6 +3,9 @@ internal import Dataflow
 internal import Log
 internal import Reading
 
+// Detects the options that a Kafka source's `CREATE` statement leaves out, so that they can be fixed in its definition.
+// `key_format` is found from a sample of the topic's keys, and `schema_version` from the schema registry.
+
 extension KafkaConnector: OptionFinder {
     func openOptions(of table: TableSchema, _ format: any RecordFormat) -> [String] {
         var names: [String] = []

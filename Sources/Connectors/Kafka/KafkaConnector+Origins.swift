@@ -2,6 +2,8 @@ internal import Actors
 internal import Dataflow
 internal import Reading
 
+// Names a Kafka source's *origins* (the partitions that its records come from) for messages to the user.
+
 extension KafkaConnector: OriginNamingConnector {
     /// A copy numbers its origins from 1, in the order of Kafka's partitions.
     func name(of origin: Origin, in table: TableSchema, positions: [WholePosition]) -> String? {

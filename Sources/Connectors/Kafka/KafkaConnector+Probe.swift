@@ -2,6 +2,9 @@ internal import Actors
 internal import Dataflow
 internal import Log
 
+// Tests the options of a Kafka connection, source or sink against the brokers. The probe reports a missing topic or an
+// unusable start, and samples some records, from which a source's columns can be found or checked.
+
 extension KafkaConnector {
     /// How long a probe waits for records.
     private static let timeout: Duration = .seconds(5)

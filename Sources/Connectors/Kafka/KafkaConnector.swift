@@ -90,7 +90,7 @@ struct KafkaConnector: ConnectorKind {
         }
         let hasOne: Bool = schema.options[KafkaPart.key.name] != nil || schema.primaryKey.count == 1
         try KafkaKeyReader.check(schema.options, keyWidth: hasOne ? 1 : nil, naming: KafkaPart.key.name)
-        // Only then are all records of a row in one partition, and so in order.
+        // Only if the record's key is the primary key are all records of a row in one partition, and so in order.
         if schema.options["storage"] == "virtual", !schema.primaryKey.isEmpty,
             schema.options["key_format"] == nil || schema.options[KafkaPart.key.name] != nil,
             schema.primaryKey.map({ schema.columns[$0].name }) != [schema.options[KafkaPart.key.name]]

@@ -223,7 +223,8 @@ final class KafkaCopy {
 
     private var otherTopic: LogError { LogError(.busy, "the topic \"\(topic)\" seems to be another one than before") }
 
-    /// Returns whether there are any. A partition that cannot be reached is not idle: it may have records of any age.
+    /// Marks the partitions that have been silent for too long as idle, and returns whether there are any. A partition
+    /// that cannot be reached is not idle: it may have records of any age.
     private func markIdlePartitions() -> Bool {
         var hasIdle: Bool = false
         for cursor in cursors where marks.announces && cursor.isCaughtUp && cursor.heldBack == 0 {

@@ -2,6 +2,9 @@ internal import Actors
 internal import Dataflow
 internal import Log
 
+// Finds out where a Kafka topic ends now. A query that must see every record that producers have written waits until
+// the source has read up to these offsets.
+
 extension KafkaConnector: PositionedConnector {
     func positioning(of table: TableSchema) -> Positioning {
         Positioning(.records(topic: table.kafkaTopic), server: table.options["brokers"] ?? "")

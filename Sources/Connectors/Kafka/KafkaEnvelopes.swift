@@ -3,7 +3,8 @@ internal import Dataflow
 internal import Log
 internal import Reading
 
-/// Makes the partition, the time and the headers of a sink's records.
+/// Makes the *envelope* of each record that a Kafka sink writes: its partition, timestamp and headers, taken from the
+/// row's columns. The type also declares and checks the sink options that choose these columns, the key and the value.
 struct KafkaEnvelopes {
     /// The envelope of each record. The list is empty if the producer's defaults are enough.
     private(set) var all: [KafkaEnvelope] = []

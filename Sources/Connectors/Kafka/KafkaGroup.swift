@@ -2,7 +2,9 @@ internal import Dataflow
 internal import Log
 internal import Synchronization
 
-/// Reports a source's offsets to the group that `group_id` names. Reading never waits for that, and never depends on it.
+/// Commits a Kafka source's offsets to the consumer group that the option `group_id` names, so that outside tools can
+/// monitor its lag. The source keeps its real position in the log, so reading never waits for a commit or depends on
+/// it.
 final class KafkaGroup: Sendable {
     private struct State {
         var reported: [Int: Int64]?
