@@ -40,7 +40,7 @@ extension Relation {
 }
 
 extension Release.Member {
-    /// What happens to the relation, as plans and lists of releases say it.
+    /// The word by which plans and lists of releases say what happens to the relation.
     package var word: String { options != nil && old?.name == new?.name ? "in place" : change.rawValue }
 }
 

@@ -1,8 +1,8 @@
 internal import Dataflow
 
-/// Says in EXPLAIN how a scan finds its rows.
+/// Writes the notes by which EXPLAIN says how a scan finds its rows: by the key, through an index, or in the log.
 enum AccessText {
-    /// What follows the title of each scan. Nothing does if it reads all rows in shards.
+    /// Returns the text that follows the title of each scan. A scan that reads all rows in shards has none.
     static func notes(_ plan: QueryPlan, _ catalog: Catalog) -> [OperatorID: String] {
         var notes: [OperatorID: String] = [:]
         // The time decides which rows are read, but not how.

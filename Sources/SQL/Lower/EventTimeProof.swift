@@ -1,6 +1,8 @@
 internal import Dataflow
 
-/// Finds out which computed columns still carry event time.
+/// Finds out which computed columns still carry event time, such as the start of a window. For such a column, the
+/// watermark proves that no more changes come for old values, so operators that group or join by it can delete their
+/// old state.
 enum EventTimeProof {
     /// The offset of a table's event-time column. Once the watermark is at *w*, a record with time *t* is accepted only
     /// if *t* ≥ *w* − lateness. So no more records with time *t* come once *w* ≥ *t* + lateness + 1 µs.

@@ -1,5 +1,8 @@
 internal import Dataflow
 
+// The parts of EXPLAIN that PostgreSQL's clients expect: the parsing of its options, a cost estimate for the first
+// line, and the output as JSON, XML or YAML.
+
 /// The options of an EXPLAIN statement, such as ANALYZE and FORMAT, which stand between EXPLAIN and the explained
 /// statement.
 package struct ExplainOptions: Sendable {
@@ -75,7 +78,7 @@ struct PlanEstimate {
 
     private let plan: Plan
     private let limit: Int?
-    /// Further columns are only for ordering.
+    /// The number of columns that the query shows. Further columns are only for ordering.
     private let shown: Int
 
     init(_ plan: Plan, of query: BoundQuery) { (self.plan, limit, shown) = (plan, query.limit, query.columns.count) }
@@ -88,7 +91,7 @@ struct PlanEstimate {
         return plan.inputs.reduce(rows(plan)) { min($0 + work($1), 1e17) }
     }
 
-    /// What follows the first line. postgres_fdw reads it.
+    /// The text that follows the plan's first line. postgres_fdw reads it.
     var text: String {
         let (cents, rows): (Int, Int) = (Int(Self.work(plan)), min(Int(Self.rows(plan)), max(limit ?? .max, 1)))
         let width: Int = plan.types.prefix(shown).reduce(0) { $0 + ($1.storage == .bytes ? 32 : $1.storage.stride) }

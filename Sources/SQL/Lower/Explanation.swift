@@ -1,11 +1,13 @@
 package import Dataflow
 
+// Prints a compiled graph of operators as the lines of EXPLAIN.
+
 /// A line of EXPLAIN.
 package struct PlanLine: Hashable, Sendable {
     package var text: String
     /// The operator that the line describes, at its first occurrence.
     package var id: OperatorID?
-    /// How many rows statistics let one expect of it.
+    /// The number of rows that the statistics predict for the operator.
     package var rows: Int?
 
     func indented(_ depth: Int) -> PlanLine {

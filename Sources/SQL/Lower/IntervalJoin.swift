@@ -30,7 +30,8 @@ enum IntervalJoin {
         return found
     }
 
-    /// nil unless the condition compares the event times of both sides, and yet the rows of one never go.
+    /// Returns why the join must keep its rows, for a notice. nil unless the condition compares the event times of both
+    /// sides, and yet the rows of one side are never deleted.
     static func whyRowsStay(_ join: Plan.Join, _ left: Lowered, _ right: Lowered) -> String? {
         let times: [Set<Int>] = [
             Set(left.eventTimes.map(\.column)), Set(right.eventTimes.map { $0.column + left.types.count }),

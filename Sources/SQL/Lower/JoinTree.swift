@@ -1,6 +1,8 @@
 internal import Dataflow
 
-/// Joins on keys, taken apart into their inputs. Its expressions refer to the columns of all inputs, one after the other.
+/// A tree of joins on keys, flattened into a list of inputs, equalities and conditions. From this form, a join of many
+/// tables can be planned so that a change of each input looks up the others, and no intermediate rows are stored. Its
+/// expressions refer to the columns of all inputs, one after the other.
 struct JoinTree {
     struct Input {
         var rows: Lowered
@@ -21,10 +23,10 @@ struct JoinTree {
     private(set) var inputs: [Input]
     /// Values that must all be equal. Each reads one input.
     private(set) var classes: [[Expression]] = []
-    /// None of them can fail, so they can be checked anywhere.
+    /// The other conditions. None of them can fail, so they can be checked anywhere.
     var conditions: [Expression] = []
 
-    /// The operators grow with the square of the inputs.
+    /// The limit on the inputs, because the number of operators grows with the square of their number.
     private static let inputsMax: Int = 12
 
     init(_ rows: Lowered, table: Plan.Leaf? = nil) {
@@ -35,7 +37,7 @@ struct JoinTree {
 
     func column(_ number: Int) -> Expression { .column(number, type: inputs.flatMap(\.rows.types)[number]) }
 
-    /// nil unless the value reads exactly one.
+    /// Returns the input that a value reads. nil unless the value reads exactly one input.
     func input(of value: Expression) -> Int? {
         let used: Set<Int> = value.columnsUsed
         return used.isEmpty ? nil : inputs.firstIndex { used.allSatisfy($0.columns.contains) }
@@ -46,7 +48,7 @@ struct JoinTree {
         Set(classes.map { Set($0.map(input)) }).reduce(1) { $0 + $1.count - 1 } > inputs.count { $0.parent == nil }
     }
 
-    /// With the inputs of the right side. nil if the join cannot be taken apart.
+    /// Returns this tree together with the inputs of the join's right side. nil if the join cannot be flattened.
     func joined(to given: JoinTree, _ join: Plan.Join) -> JoinTree? {
         var right: JoinTree = given
         if join.kind == .left {
@@ -115,10 +117,12 @@ extension JoinTree {
         var isUnique: Bool = false
     }
 
-    /// nil if it could meet many more rows than it gives. Only intermediate rows prevent that.
+    /// Returns the look-ups for a change of the input `origin`. nil if they could meet many more rows than the join
+    /// gives, which only stored intermediate rows prevent.
     func steps(from origin: Int) -> [Step]? {
         var steps: [Step] = []
-        // While each row so far has another row of this input, they are no more than these.
+        // The input of which each row so far has a different row. While there is such an input, the rows are no more
+        // than its rows.
         var identity: Int? = origin
         while steps.count < inputs.count - 1 {
             let placed: [Int] = [origin] + steps.map(\.input)

@@ -28,8 +28,8 @@ struct Lowered {
     var keys: [[Int]]
     /// Set if the rows are complete sessions.
     var sessions: Sessions?
-    /// Of the node `id` alone: it leaves out columns that say where its rows are. `keep` gives the same rows with these
-    /// columns.
+    /// Set if the node `id` leaves out the columns that say on which worker its rows are. It holds for that node alone.
+    /// `keep` gives the same rows with these columns.
     var unplaced: (id: OperatorID, keep: () -> (rows: Lowered, place: [Int]))?
 
     /// Where the sessions of the rows are. A session gets no more changes once the last of its times is past the

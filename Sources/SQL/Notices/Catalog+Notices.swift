@@ -1,7 +1,10 @@
 package import Dataflow
 
+// Writes the notices that a client gets about side effects of its statement, such as the relations that a DROP cascades
+// to, or a release that can no longer be rolled back.
+
 extension Catalog {
-    /// What to tell the client who makes these operations.
+    /// Returns the notice for the client that makes these operations, or nil if there is nothing to say.
     package func notice(of operations: [CatalogOperation]) -> String? {
         switch (operations.first, operations.last) {
         case (_, .index(_, _, let index?)?): return index.notice
@@ -28,7 +31,8 @@ extension Catalog {
             ?? operations.deployments.last { $0.relation.kind == .sink }?.notice
     }
 
-    /// Names what goes with a relation or a column. nil if nothing that serves does.
+    /// Returns the notice that names the relations which are dropped along with a relation or a column. nil if none of
+    /// them is active.
     func notice(ofCascadeTo ids: Set<RelationID>) -> String? {
         let names: [String] = relations(among: ids).filter { $0.inactive == nil }.map {
             "\($0.kind.word) \(name(of: $0.id))"
@@ -37,7 +41,7 @@ extension Catalog {
         return names.isEmpty ? nil : "drop cascades to \(names.prefix(20).joined(separator: ", "))\(more)"
     }
 
-    /// What the statement of a sink reads. nil for other versions.
+    /// Returns the relation that a sink's statement reads. nil for the versions of other relations.
     private func input(of version: Release.Version) -> RelationID? {
         guard version.id == nil,
             case .success(let all) = Result(catching: { try SQLCompiler.parse(version.statement) }),
@@ -46,7 +50,8 @@ extension Catalog {
         return (self[name] ?? name.ownerOfDeadLetters.flatMap { self[$0] })?.id
     }
 
-    /// A release is switched or rolled back as a whole, so it needs both versions of all that it changes.
+    /// Returns the notice about the releases and alerts that a drop breaks. A release is switched or rolled back as a
+    /// whole, so it needs both versions of all relations that it changes.
     private func notice(ofDropping ids: Set<RelationID>, _ schemas: Set<String>) -> String? {
         var notices: [String] = releases.kept.filter(\.awaitsUser).compactMap { release in
             let changed: [Release.Member] = release.members.filter { $0.change != .follows }

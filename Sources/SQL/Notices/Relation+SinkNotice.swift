@@ -1,7 +1,11 @@
 package import Dataflow
 
+// Writes the notices that warn a client about a sink's output: a key that may be NULL, and rows that stay in the target
+// when the sink writes everything anew.
+
 extension Relation {
-    /// Why a reader of this sink's output may not get the rows back. nil if it will, and for other relations.
+    /// A warning that the sink's key may be NULL, which a table that reads its output must allow for. nil if the key is
+    /// never NULL, and for other relations.
     package var sinkNotice: String? {
         guard case .sink = kind else { return nil }
         guard let column = key.map({ columns[$0] }).first(where: \.isNullable) else { return nil }
@@ -11,7 +15,8 @@ extension Relation {
 }
 
 extension [CatalogOperation] {
-    /// What stays in the target of a sink that begins anew with these operations. nil if none does.
+    /// The notice about the rows that stay in the target of a sink that begins anew with these operations. nil if no
+    /// sink begins anew.
     var resyncNotice: String? {
         guard case .create(let new)? = last, new.relation.history?.inputs.isEmpty == true else { return nil }
         if case .sink(let sink)? = new.graph.nodes.last?.kind, sink.connector == "iceberg" {

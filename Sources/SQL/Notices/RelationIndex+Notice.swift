@@ -1,7 +1,10 @@
 internal import Dataflow
 
+// Writes the notice for CREATE INDEX. Some indexes are accepted although they do less here than in PostgreSQL, and the
+// user must learn that.
+
 extension RelationIndex {
-    /// What it does not do, although PostgreSQL's would. nil if there is nothing.
+    /// The notice that says what the index does not do, although it would in PostgreSQL. nil if there is no difference.
     var notice: String? {
         var parts: [String] = []
         if isUnique, !coversKey {

@@ -1,7 +1,8 @@
 package import Dataflow
 
-/// Keeps an expression from doubling at each level of nesting. A value that is used several times is copied while that is
-/// cheap, because the planner's rules see through copies. Otherwise it stands once: see ``Expression/sharingKey``.
+/// Substitutes values into expressions without letting the expressions double in size at each level of nesting. A value
+/// that is used several times is copied while that is cheap, because the planner's rules see through copies. Otherwise
+/// the value is *shared*: it stands once, and its uses refer to it. See ``Expression/sharingKey``.
 extension Expression {
     /// The nodes that the copies of one value may add.
     private static let copiesMax: Int = 200
@@ -9,7 +10,7 @@ extension Expression {
     /// effects.
     private static let plainCopiesMax: Int = 2_000
 
-    /// Whether it has more nodes than this. It visits no others.
+    /// Whether the expression has more than this number of nodes. The count stops at the limit.
     func exceeds(_ nodes: Int) -> Bool {
         var left: Int = nodes
         func fits(_ part: Expression) -> Bool {
@@ -29,7 +30,7 @@ extension Expression {
             || values.contains { $0.value.isCostly(usedTimes: $0.uses, Self.plainCopiesMax) }
     }
 
-    /// What `make` builds of the operands. It may use each of them so many times.
+    /// Returns the expression that `make` builds of the operands. `make` may use each operand up to `uses` times.
     static func sharing(_ operands: [Bound], uses: Int, _ make: ([Bound]) throws(Failure) -> Expression)
         throws(Failure) -> Expression
     {

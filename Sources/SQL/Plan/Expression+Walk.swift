@@ -1,7 +1,11 @@
 internal import Dataflow
 
+// Helpers that walk an expression's tree for the binder and the optimiser: which columns and slots it reads, whether it
+// is constant, and whether it has side effects. A slot is a numbered placeholder, such as for a column of an outer
+// query.
+
 extension Expression {
-    /// Puts expressions in the places of slots of a kind; one that `value` has nothing for stays.
+    /// Replaces the slots of one kind by expressions. A slot stays if `value` returns nil for it.
     func filling(_ slot: Slot, _ value: (Int) -> Expression?) -> Expression {
         rewriting { expression in
             guard case .slot(slot, let number, _) = expression else { return nil }

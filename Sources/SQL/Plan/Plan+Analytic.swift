@@ -1,7 +1,8 @@
 internal import Dataflow
 
-/// Operators with one input. All their rules are here: their results, what can go below them, and which columns they
-/// need.
+/// The steps of a ``Plan`` that have one input and keep its columns, such as window functions, sessions and
+/// set-returning functions. The optimiser treats them all alike, and this type tells it what differs: each step's
+/// results, the conditions that can go below it, and the columns that it needs.
 enum Analytic: Hashable {
     case expand(OperatorKind.Expand)
     case session(OperatorKind.Session)
@@ -59,7 +60,8 @@ enum Analytic: Hashable {
         }
     }
 
-    /// The input columns that are needed for `needed` output columns. nil for all, if they break ties.
+    /// Returns the input columns that the `needed` output columns depend on. nil stands for all columns, as when they
+    /// all break ties.
     func inputsNeeded(_ needed: Set<Int>, inputCount: Int) -> Set<Int>? {
         let own = needed.filter { $0 < inputCount }
         switch self {

@@ -1,7 +1,8 @@
 internal import Dataflow
 
-/// What the planner's rules do with an ASOF join. No condition may take a right row away: an older one would take its
-/// place.
+/// The planner's rules for an ASOF join, which matches each left row with the right row that is nearest in time. The
+/// join needs rules of its own, because a condition must not be pushed down to remove a right row: another row would
+/// take its place.
 extension OperatorKind.AsOf {
     var leftRead: Set<Int> { Set(leftKeys + [leftTime] + [leftCommit].compactMap(\.self)) }
     var rightRead: Set<Int> { Set(rightKeys + [rightTime] + tieBy.map(\.column) + [rightCommit].compactMap(\.self)) }

@@ -1,6 +1,7 @@
 internal import Dataflow
 
-/// What is known about a plan's rows without running it.
+/// Facts about a plan's rows that follow from its form alone, such as its unique keys, or whether it has at most one
+/// row. The optimiser relies on them to choose and simplify joins, and to find joins that are costly to maintain.
 extension Plan {
     /// Whether there is never more than one row.
     var isAtMostOneRow: Bool {
@@ -126,9 +127,9 @@ extension Plan {
 }
 
 extension Plan.Join {
-    /// Why one change costs as much as all rows of the other side. nil if it does not.
+    /// Returns why each change costs this join as much as all rows of the other side, or nil if the join is cheap.
     ///
-    /// - Parameter ends: whether its keys are windows of time.
+    /// - Parameter ends: whether the join's keys are windows of time.
     func cost(_ left: Plan, _ right: Plan, ends: Bool) -> String? {
         guard range == nil, !left.isConstant, !right.isConstant else { return nil }
         guard leftKeys.isEmpty else {

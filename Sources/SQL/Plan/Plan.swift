@@ -10,7 +10,7 @@ indirect enum Plan: Hashable {
     case values([[Datum]], types: [DataType])
     case filter(Plan, Expression)
     case project(Plan, [Expression])
-    /// Every pair. Until the join rule runs, its conditions are filters above it.
+    /// Every pair of a left and a right row. Until the join rule runs, the join's conditions are filters above it.
     case cross(Plan, Plan, location: Int)
     case join(Plan, Plan, Join)
     case asOf(Plan, Plan, OperatorKind.AsOf)
@@ -45,7 +45,7 @@ indirect enum Plan: Hashable {
         var isPlacedByKey = false
         /// Set for the versions of an upsert table. `node` is then its source.
         var versions: OperatorKind.Versions?
-        /// Whether it is the rows of a recursion, within that one's step.
+        /// Whether the leaf stands for the rows of a recursion, within that recursion's step.
         var isRecursive: Bool = false
         /// Whether it is the table of a recorded function.
         var isAnswers: Bool = false

@@ -1,6 +1,7 @@
 package import Dataflow
 
-/// The output of EXPLAIN ANALYZE: a plan, with what each operator did.
+/// Formats the output of EXPLAIN ANALYZE. It adds each operator's measured rows, time and state to that operator's line
+/// of the plan.
 package enum PlanText {
     package static func lines(_ plan: [PlanLine], _ statistics: [OperatorStatistics]) -> [String] {
         let done = Dictionary(statistics.map { ($0.id, $0) }) { first, _ in first }

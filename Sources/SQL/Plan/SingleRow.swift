@@ -1,6 +1,7 @@
 internal import Dataflow
 
-/// Handles a scalar sub-query, which may give at most one row. If it gives a second row, the outer row fails.
+/// Builds the plan steps for a scalar sub-query, which may give at most one row. The sub-query's rows are counted by an
+/// aggregate, and the outer row fails if the count is above one.
 enum SingleRow {
     /// PostgreSQL's message for a scalar sub-query.
     static let subquery = "more than one row returned by a subquery used as an expression"

@@ -1,13 +1,16 @@
 internal import Dataflow
 
-/// What a condition says about two columns of times: `earlier <= later + distance`. The distance may be more than the
-/// condition allows, such as for a month, and the condition may also reject a NULL or fail. So it must still be checked.
+/// A limit that a condition puts on the distance between two time columns: `earlier <= later + distance`. The planner
+/// derives such bounds to learn, for example, when a join may delete old rows.
+///
+/// The distance may be more than the condition allows, such as for a month, and the condition may also reject a NULL or
+/// fail. So the condition itself must still be checked.
 struct TimeBound {
     let earlier: Int
     let later: Int
     /// The distance in microseconds.
     let distance: Int64
-    /// Whether it is `<`.
+    /// Whether the comparison is `<` instead of `<=`.
     let isStrict: Bool
     /// Whether the condition agrees with its bounds for all rows in which it does not fail.
     let isExact: Bool
@@ -21,7 +24,7 @@ struct TimeBound {
             let second = TimeSum(units[1].value)?.times(units[0].unit)
         else { return [] }
         let bounds: [TimeBound] = signs.compactMap { sign in
-            // It is not negative.
+            // Wherever the comparison is true, this difference of its sides is not negative.
             let rest: TimeSum = second.adding(first, times: sign)
             guard rest.factors.count == 2, let later: Int = rest.factors.first(where: { $0.value == 1 })?.key,
                 let earlier: Int = rest.factors.first(where: { $0.value == -1 })?.key, rest.high.magnitude < 1 << 56,

@@ -1,6 +1,8 @@
 internal import Dataflow
 
-/// A time, an interval or a number of seconds, as a sum of columns and a number of microseconds from `low` to `high`.
+/// An expression for a time, an interval or a number of seconds, in a normal form: a sum of columns, plus a number of
+/// microseconds from `low` to `high`. The range covers inexact steps, such as months or `date_trunc`. The planner uses
+/// this form to find how far apart two times can be, however the user has written them.
 struct TimeSum {
     private(set) var factors: [Int: Int64] = [:]
     private(set) var low: Int128 = 0
@@ -24,7 +26,8 @@ struct TimeSum {
         "quarter": 92 * 86_400, "year": 366 * 86_400,
     ]
 
-    /// nil if it is no such sum. Only a column with a negative number, which stands for another value, may be a date.
+    /// Returns nil if the expression is no such sum. Only a column with a negative number, which stands for another
+    /// value, may be a date.
     init?(_ expression: Expression) {
         switch expression {
         case .column(let index, let type) where ClockTypes.all.contains(type) || type == .date && index < 0:
@@ -66,7 +69,7 @@ struct TimeSum {
         guard let last: TimeSum = operands.last.flatMap(TimeSum.init) else { return nil }
         switch (name, operands.count) {
         case ("+", 2) where operands[0].type == .date, ("-", 2) where operands[0].type == .date:
-            // That is a number of days.
+            // The difference of two dates is a number of days.
             guard key != "-(date,date)" else { return nil }
             let length: TimeSum? = operands[1].type == .integer ? last.inDays : last
             return length.flatMap { TimeSum(operands[0])?.adding($0, times: name == "+" ? 1 : -1) }
@@ -142,7 +145,8 @@ struct TimeSum {
         return sum
     }
 
-    /// For the other side of a division, which rounds. nil unless it is a constant.
+    /// Multiplies the sum by the divisor of the comparison's other side, and allows for the rounding of that division.
+    /// nil unless the sum is a constant or the unit is 1.
     func times(_ unit: Int64) -> TimeSum? {
         guard unit != 1 else { return self }
         var sum: TimeSum = self
@@ -151,7 +155,7 @@ struct TimeSum {
         return factors.isEmpty ? sum.widened(by: 1_000) : nil
     }
 
-    /// Between a zone's local time and UTC, in either direction.
+    /// Converts the time between a zone's local time and UTC, in either direction.
     private func moved(by zone: TimeZone, from type: DataType) -> TimeSum {
         let offset = Int128(zone.local(0) ?? 0) * (type == .timestamptz ? 1 : -1)
         var sum: TimeSum = widened(by: Int128(zone.spread))

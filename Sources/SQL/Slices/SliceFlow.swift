@@ -1,12 +1,14 @@
 internal import Dataflow
 
-/// Goes from a node whose rows change to the views, and finds what is known of the rows that change with them.
+/// Follows changed rows from one operator downstream to the views, and finds the columns that carry their values along.
+/// ``SlicePlan`` uses these columns to rebuild only the affected part, or *slice*, of each view after an amendment or a
+/// partial replay.
 struct SliceFlow {
-    /// By column, an expression over the first node's rows. Each row that changes has these values for one of the rows
-    /// that change there.
+    /// For each column, an expression over the rows of the origin node. Each row that changes downstream has the values
+    /// that these expressions give for one of the changed rows of the origin.
     typealias Known = [Int: Expression]
 
-    /// Nodes that are missing do not change.
+    /// The known columns of each node. The rows of a node without an entry do not change.
     private(set) var known: [OperatorID: Known] = [:]
 
     init(from origin: GraphNode, _ nodes: [GraphNode]) {

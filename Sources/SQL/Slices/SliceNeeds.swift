@@ -28,7 +28,7 @@ struct SliceNeeds {
         }
     }
 
-    /// The rows of each node that are needed. Nodes that are missing give none.
+    /// For each node, the terms that its needed rows meet. No rows are needed from a node without an entry.
     private(set) var outputs: [OperatorID: [Term]]
     private(set) var prefilters: [OperatorID: [RowSlice]] = [:]
     /// The views' terms that some operator cannot take, with its name.
@@ -110,7 +110,7 @@ struct SliceNeeds {
         ]
     }
 
-    /// A range of the windows of a hop, as one of the times of their rows.
+    /// Translates a range of hopping windows into a range of the times of their rows.
     private static func hop(_ term: Term, _ expand: OperatorKind.Expand, _ width: Int) -> Term? {
         guard expand.functions.count == 1, expand.functions[0].key.functionName == "hop_windows",
             case .between(let from, let to) = term.term.test,

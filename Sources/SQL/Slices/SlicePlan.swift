@@ -1,6 +1,9 @@
 package import Dataflow
 import Glibc
 
+// Plans the rebuilding of only a part of a view's rows, a *slice*, so that correcting a few records need not replay the
+// whole log. The file also binds the WHERE, FROM and TO clauses by which a user chooses the slice.
+
 /// Decides what a partial replay or an amendment must build again: the views of which only a slice of the rows is
 /// rebuilt, the views and sinks that are rebuilt whole, and the reasons why more is built than was asked for.
 package struct SlicePlan: Sendable {
@@ -13,7 +16,7 @@ package struct SlicePlan: Sendable {
     /// Why more is built than was asked for.
     package private(set) var reasons: [String] = []
 
-    /// An amendment's record has at most so many hashes of values.
+    /// The largest number of hashes of values that an amendment's record may have.
     private static let hashesMax: Int = 200_000
 
     /// A term of a replay, and what to call it.
@@ -100,7 +103,7 @@ package struct SlicePlan: Sendable {
                 whole.append(sink.id)
                 continue
             }
-            // It has written rows that it cannot take back.
+            // An append-only sink has written rows that it cannot take back.
             guard !sink.isAppendOnly else { continue }
             for node in own {
                 for input in node.inputs where views.contains(input) {
@@ -192,7 +195,7 @@ extension OperatorKind {
 }
 
 extension Catalog {
-    /// What reads a relation, directly or not, in order of creation.
+    /// Returns the relations that read a relation, directly or not, in order of creation.
     package func dependents(of id: RelationID) -> [Relation] {
         var found: Set<RelationID> = [id]
         return ordered.filter { $0.dependencies.contains(where: found.contains) && found.insert($0.id).inserted }

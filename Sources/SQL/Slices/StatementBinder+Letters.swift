@@ -1,12 +1,16 @@
 package import Dataflow
 
+// Builds the queries by which statements select dead letters, which are the records that a table has refused, or the
+// rows that a sink has failed on. The user's WHERE condition is applied to the relation that lists these dead letters.
+
 extension StatementBinder {
-    /// The partition, the offset, the reason and the `record` of a table's open dead letters.
+    /// Returns a query for the partition, the offset, the reason and the `record` expression of a table's open dead
+    /// letters.
     package func deadLetters(of table: Relation, where condition: ExpressionSyntax?, record: ExpressionSyntax?)
         throws(Failure) -> WritePlan.Query
     {
         func column(_ name: String) -> ExpressionSyntax { ExpressionSyntax(.column(qualifier: nil, name: name)) }
-        // Other tables of the topic have letters of their own.
+        // Other tables of the topic have dead letters of their own.
         let own: ExpressionSyntax = ExpressionSyntax(
             .binary("=", column("source"), ExpressionSyntax(.string(table.schema?.name ?? ""))))
         let text: [ExpressionSyntax] =
@@ -18,7 +22,7 @@ extension StatementBinder {
         return try QueryBinder(catalog: catalog, mode: .adHoc).query(query).query
     }
 
-    /// The dead letters of a sink.
+    /// Returns a query for the dead letters of a sink.
     package func errors(of sink: Relation, where condition: ExpressionSyntax?) throws(Failure) -> WritePlan.Query {
         let query: QuerySyntax = QuerySyntax(
             items: TableSchema.rowErrorColumns.map { (ExpressionSyntax(.column(qualifier: nil, name: $0.name)), nil) },

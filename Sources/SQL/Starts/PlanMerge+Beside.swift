@@ -1,6 +1,8 @@
 internal import Dataflow
 
-/// Puts the rows of versions side by side, if their operators cannot be merged. Each version then reads only its own records.
+/// The fallback of ``PlanMerge``, which combines a view's old and new queries for a change that applies only from now
+/// on. If the operators of the versions cannot be merged, their rows are put side by side, and each version reads only
+/// its own records.
 extension PlanMerge {
     /// Consecutive versions that can be merged, and their rows.
     struct Run {
@@ -28,8 +30,8 @@ extension PlanMerge {
         return runs
     }
 
-    /// The rows of plans that treat each record by itself, such as one with a look-up and one without. They are one input for the
-    /// operators above, so groups go on across the versions. nil for other plans.
+    /// Returns the rows of plans that treat each record by itself, such as a plan with a look-up and a plan without.
+    /// These rows form one input for the operators above, so groups go on across the versions. nil for other plans.
     func rowsBeside(_ plans: [Plan], _ hints: Hints) throws(Failure) -> Rows? {
         let tables: [RelationID?] = plans.map { mainTable(of: $0, throughGroups: false) }
         guard plans.count > 1, tables[0] != nil, Set(tables).count == 1,
@@ -68,7 +70,8 @@ extension PlanMerge {
         return rows
     }
 
-    /// The table or view each of whose rows gives rows of the plan, whatever its other rows are. nil if there is none.
+    /// Returns the table or view whose rows each give rows of the plan independently of its other rows. nil if there is
+    /// none.
     ///
     /// - Parameter throughGroups: whether the rows may also be grouped.
     func mainTable(of plan: Plan, throughGroups: Bool) -> RelationID? {
@@ -87,7 +90,8 @@ extension PlanMerge {
 }
 
 extension Plan {
-    /// Each column as an expression that says how it comes from the relations' columns. It is only compared.
+    /// Describes each column by an expression that says how it comes from the relations' columns. These expressions are
+    /// only compared, and never computed.
     func origins() throws(Failure) -> [Expression] {
         var below: [Expression] = []
         for input in inputs { below += try input.origins() }

@@ -1,10 +1,12 @@
 internal import Dataflow
 
-/// Merges aggregates that have the same keys.
+/// Merges the aggregates of a view's old and new queries, for a change that applies only from now on (see
+/// ``PlanMerge``). If the versions group by the same keys, the groups keep what the earlier records have added, and
+/// later records add to them by the new formulas.
 extension PlanMerge {
     /// A call with expressions in the place of its columns.
     struct Call: Equatable {
-        /// Its columns are the indexes of ``operands``. It has no filter.
+        /// The call without its filter. Its columns are indexes into ``operands``.
         var shape: AggregateCall
         var operands: [Expression] = []
         var filter: Expression
@@ -103,7 +105,7 @@ extension PlanMerge {
             if hasNewest, version == written.count - 1, !changed.isEmpty { findings.changesArguments = true }
             let before: [Series] = series
             var own: [Int] = Array(repeating: 0, count: calls.count)
-            // An unchanged call comes first, so that it keeps its series. A changed one then gets a copy.
+            // Unchanged calls are handled first, so that they keep their series. A changed call then gets a copy.
             for new in calls.indices.filter({ changed[$0] == nil }) + changed.keys.sorted() {
                 var next = Series(calls: Array(repeating: nil, count: written.count))
                 own[new] = series.count
@@ -149,10 +151,10 @@ extension PlanMerge {
     }
 }
 
-/// The aggregate of all versions, while its calls are collected. Those that nothing reads are pruned later.
+/// Collects the calls of the aggregate that serves all versions. Calls that nothing reads are pruned later.
 private struct MergedAggregate {
     let input: PlanMerge.Rows
-    /// The columns of its input. The keys come first.
+    /// The columns of the aggregate's input. The keys come first.
     var values: [Expression]
     private let keyCount: Int
     private var calls: [AggregateCall] = []

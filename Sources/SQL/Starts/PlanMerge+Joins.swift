@@ -1,9 +1,10 @@
 internal import Dataflow
 
-/// Merges joins.
+/// Merges the joins of a view's old and new queries, for a change that applies only from now on (see ``PlanMerge``). A
+/// joined row comes from two rows, so this file must decide which version's logic applies to it.
 ///
-/// Most joins look up something for each event, such as an order's customer. The event's version then decides all logic, also
-/// that of the side which is looked up. Otherwise a pair belongs to the newer version of its two rows.
+/// Most joins look up something for each event, such as an order's customer. The event's version then decides all
+/// logic, also that of the side which is looked up. Otherwise a pair belongs to the newer version of its two rows.
 extension PlanMerge {
     /// One input of a merged join.
     private struct Side {
@@ -112,7 +113,7 @@ extension PlanMerge {
         return Side(rows: stored.rows(over: stored.plans[0]), conditions: plans.map { _ in [] })
     }
 
-    /// The side has the rows and the columns that any version needs.
+    /// Merges the side that is looked up. The result has all rows and columns that any version needs.
     private func lookedUpSide(_ plans: [Plan]) throws(Failure) -> Side? {
         var stages: [Stage] = []
         for plan in plans { stages.append(try Stage(plan)) }
@@ -135,7 +136,8 @@ extension PlanMerge {
         return Side(rows: rows, conditions: conditions)
     }
 
-    /// For a join that also shows the rows without an event: a pair belongs to its event's version, and such a row to its own.
+    /// Returns the version tests for a join that also shows the rows without an event. A pair belongs to its event's
+    /// version, and a row without an event belongs to its own version.
     private static func since(ofEventsAt port: Int, _ sides: [Rows]) throws(Failure) -> [Expression] {
         let other: Rows = sides[1 - port]
         guard other.columns.joined().allSatisfy({ other.birth(of: $0) == 0 }) else {

@@ -1,9 +1,10 @@
 internal import Dataflow
 
-/// Gives all versions one join, although the planner has given them different ones.
+/// Gives a view's old and new queries the same join, although the planner has given them different ones. ``PlanMerge``
+/// needs that to merge them for a change that applies only from now on.
 ///
-/// A `WHERE` over the optional side makes an outer join an inner one, whose sides the planner may then swap. That inner join is the
-/// outer join without its rows that lack a partner, so the versions can share the outer one.
+/// A `WHERE` over the optional side makes an outer join an inner one, whose sides the planner may then swap. That inner
+/// join is the outer join without its rows that lack a partner, so the versions can share the outer join.
 extension PlanMerge {
     /// The same plans, each with the widest join that any of them has at its top. nil if they have other operators there.
     func withOneJoin(_ stages: [Stage]) throws(Failure) -> [Plan]? {

@@ -1,10 +1,12 @@
 internal import Dataflow
 
-/// Merges the plans of consecutive versions of a view into one plan, in which each row follows the logic of its own version.
+/// Merges the plans of consecutive versions of a view into one plan, in which each row follows the logic of its own
+/// version. This lets a user change a view *from now on*, without computing its history again. The log position at
+/// which a version begins is called its *start*.
 ///
-/// A record belongs to the version that was the newest when it was appended. A row that is made of several records belongs to the
-/// newest of their versions. So a row that no later record has touched stays as it was. Operators with state exist once for all
-/// versions. See `docs/decisions/0127-from-now-on.md`.
+/// A record belongs to the version that was the newest when it was appended. A row that is made of several records
+/// belongs to the newest of their versions. So a row that no later record has touched stays as it was. Operators with
+/// state exist once for all versions. See `docs/decisions/0127-from-now-on.md`.
 struct PlanMerge {
     /// The merged rows of one place of the plans.
     struct Rows {
@@ -70,7 +72,7 @@ struct PlanMerge {
     /// For each version, the hints that link it to the version before.
     typealias Hints = [[Hint]]
 
-    /// Where each version but the first of all begins.
+    /// The offsets at which each version begins. The view's first version has no entry.
     let starts: [[StartOffsets]]
     let catalog: Catalog
     /// The numbers of the versions that are merged. Records of other versions are left out.
@@ -99,10 +101,10 @@ struct PlanMerge {
         conditions[0].filter { own in !own.dependsOnGoodValues && conditions.allSatisfy { $0.contains(own) } }
     }
 
-    /// nil if the plans have different operators with state.
+    /// Returns the merged rows of the versions' plans, or nil if the plans have different stateful operators.
     ///
-    /// - Parameter mayStandBeside: whether versions whose topmost operators differ may have their rows put side by side, or may
-    ///   get one join.
+    /// - Parameter mayStandBeside: whether versions whose topmost operators differ may have their rows put side by
+    /// side, or may get one join.
     func rows(of plans: [Plan], _ hints: Hints, mayStandBeside: Bool = true) throws(Failure) -> Rows? {
         try DeepStack.checkWanted()
         var stages: [Stage] = []
@@ -165,7 +167,8 @@ struct PlanMerge {
         }
     }
 
-    /// Rows that do not tell their version, so that all versions must treat them alike.
+    /// Returns the rows of a plan that cannot tell which version a row belongs to, so that all versions must treat them
+    /// alike.
     func timeless(_ plan: Plan) -> Rows {
         Rows(
             plan: plan, columns: versions.map { _ in plan.columns },
@@ -220,7 +223,8 @@ struct PlanMerge {
         return stored.rows(over: .unionAll(stored.plans))
     }
 
-    /// For operators that pass their input's columns on, and add results of their own. All versions must ask for the same results.
+    /// Merges operators that pass their input's columns on and add results of their own. All versions must ask for the
+    /// same results.
     private func neighbours(of plans: [Plan], _ hints: Hints) throws(Failure) -> Rows? {
         let widths: [Int] = plans.map { $0.inputs[0].types.count }
         let below: Hints = Self.hints(hints) { version, column in
@@ -273,7 +277,8 @@ extension Plan {
 }
 
 extension StartOffsets {
-    /// Whether a row of the table comes of a record at or behind these offsets. It only compares, so it cannot fail.
+    /// Returns the test whether a row of the table comes from a record at or after these offsets. The test only
+    /// compares, so it cannot fail.
     func isLater(in table: TableSchema) -> Expression {
         let offsets: [Int64] = moved(in: table)?.offsets ?? self.offsets
         let partition: Expression = .column(table.columns.count, type: .integer)

@@ -1,6 +1,8 @@
 internal import Dataflow
 
-/// A run of filters and projections as one step: conditions and values over the operation below the run.
+/// A chain of filters and projections, flattened into one list of conditions and one list of values over the operation
+/// below the chain, the `core`. ``PlanMerge`` compares the versions of a view in this normal form, so that it does not
+/// matter how their filters and projections were nested.
 struct Stage: Equatable {
     private(set) var core: Plan
     /// The conditions, in the order in which they are checked.
@@ -29,7 +31,7 @@ struct Stage: Equatable {
 }
 
 extension [Expression] {
-    /// Each projection can double the size of what is composed with it.
+    /// The limit on the nodes of composed expressions. Each projection can double the size of the expressions above it.
     private static let partsMax: Int = 50_000
 
     /// The same expressions over the input of `values`. Nothing in them is shared, so equal logic gives equal trees.

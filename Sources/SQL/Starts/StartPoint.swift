@@ -1,5 +1,8 @@
 package import Dataflow
 
+// The inputs for compiling a view that changes *from now on*: earlier records keep the old query's results, and only
+// later records get the new query. The position in the log that separates them is called a *start*.
+
 /// The position in the log from which the new views of a release apply, if the user has chosen `from-now`. Earlier
 /// records keep the logic of the previous versions.
 package struct StartPoint: Sendable {
@@ -27,7 +30,7 @@ package struct StartTerms: Sendable {
     package var mayForget: Bool = false
     /// Whether its user has chosen a new start.
     package var beginsNow: Bool = false
-    /// nil while the release is only planned.
+    /// The position of a new start. nil while the release is only planned.
     package var point: StartPoint?
     package var release: Int = 0
 
@@ -40,7 +43,7 @@ package struct StartTerms: Sendable {
 /// The plan that a view with starts gets in the place of its statement's own.
 // SAFETY: a plan is a value, and nothing in it is a class.
 struct StartOrder: @unchecked Sendable {
-    /// One for each run of versions that could be merged. The view has the rows of all.
+    /// One plan for each run of versions that could be merged. The view has the rows of all these plans.
     var parts: [Plan]
     /// Whether joins must keep both their sides, as those of the former version do.
     var joinsPlainly: Bool

@@ -1,6 +1,7 @@
 internal import Dataflow
 
-/// Finds the former aggregate whose groups a new one goes on with.
+/// The part of ``StateMatch`` that handles aggregates. For each aggregate of a view's new version, it finds the former
+/// aggregate with the same groups, so that the new one can go on from that state instead of reading the log again.
 extension StateMatch {
     /// An aggregate as the query has it, whether one operator computes it or two phases do.
     private struct Grouping {
@@ -57,7 +58,7 @@ extension StateMatch {
         throw .noStart("one of its aggregates cannot go on from the groups that it has now")
     }
 
-    /// nil for other operators.
+    /// Returns the aggregate that ends at `node`, or nil if the node is no aggregate.
     private func grouping(of node: GraphNode) throws(Failure) -> Grouping? {
         guard case .aggregate(let spec) = node.kind else { return nil }
         let keys: [Int] = Array(spec.groupBy.indices)
@@ -81,7 +82,8 @@ extension StateMatch {
                     sources: formerTables($0.sources))
             }
         }
-        /// Rows that are only added may take any way to the worker of their group.
+        /// Returns where the aggregate's input rows are placed. Append-only rows may take any way to the worker of
+        /// their group.
         func placements(_ side: Grouping) -> [Branch.Placement] {
             side.partial == nil || side.spec.apart != nil
                 ? side.input.map(\.placement) : side.values(side.spec.groupBy).map { .by($0) }
@@ -131,7 +133,7 @@ extension StateMatch {
         let isSame: Bool = hasSamePhases && hasSameInput && sources == Array(former.spec.calls.indices)
         func step(_ node: GraphNode, isFinal: Bool) -> [StateConversion.Step] {
             let calls: [StateConversion.CallSource] = zip(own.spec.calls, sources).map { call, source in
-                // An extreme that can be taken back keeps all its values, and not only the best one.
+                // A minimum or maximum over rows that can be retracted keeps all its values, and not only the best one.
                 let hasSameState: Bool = hasSamePhases && (hasSameInput || ![.min, .max].contains(call.function))
                 return source.map(hasSameState ? StateConversion.CallSource.state : StateConversion.CallSource.result)
                     ?? (isFinal && own.spec.apart != nil && call.function == .count ? .zeros : .empty)

@@ -1,10 +1,13 @@
 internal import Dataflow
 
-/// Finds the former operator whose rows a new one goes on with, for all kinds but aggregates.
+/// The part of ``StateMatch`` that handles joins, rankings and all other operators but aggregates. For each such
+/// operator of a view's new version, it finds the former operator with the same rows, so that the new one can go on
+/// from that state instead of reading the log again.
 extension StateMatch {
     /// One input of an operator.
     private struct Port {
-        /// What its columns stand for. They are over the former operator's columns of this input, or over those of ``table``.
+        /// The values of the input's columns, as expressions over the former operator's columns of this input, or over
+        /// those of ``table``.
         var values: [Expression]
         /// Set if a join can get this side from the rows of a table with a key, on each worker by itself.
         var table: OperatorID?
@@ -86,7 +89,8 @@ extension StateMatch {
         return ports
     }
 
-    /// nil unless the input is the rows of a table with a key, on the workers that have them, and the operator merely keeps them.
+    /// Returns the input as a table's rows. nil unless the input is the rows of a table with a key, on the workers that
+    /// have them, and the operator merely keeps these rows.
     private func tablePort(_ port: Int, of node: GraphNode, _ input: Flow) -> Port? {
         guard node.kind.canRefill(port, inputs: inputTypes(of: node)), input.count == 1,
             input[0].placement == .asAtOrigin,
@@ -206,7 +210,8 @@ extension OperatorKind {
         }
     }
 
-    /// The same with other numbers for the columns of each input, and with other tables. A join loses its condition.
+    /// Returns the operator with other numbers for the columns of each input, and with other tables. A join loses its
+    /// condition.
     fileprivate func renumbered(_ numbers: [[Int]], tables: ([RelationID]) -> [RelationID]) -> OperatorKind {
         func first(_ column: Int) -> Int { numbers[0][column] }
         func second(_ column: Int) -> Int { numbers[1][column] }

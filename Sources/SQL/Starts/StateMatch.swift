@@ -1,9 +1,11 @@
 internal import Dataflow
 
-/// Proves that a view's new graph has the same rows as the former graph as long as no record lies behind a start, and finds where
-/// each new operator gets its state. It knows nothing of how the new graph was planned.
+/// Finds where each operator of a view that changes from now on gets its state from the former version. A *start* is
+/// the log position from which the new query applies. The match proves that the new graph has the same rows as the
+/// former graph as long as no record lies after that position. It knows nothing of how the new graph was planned.
 ///
-/// It follows both graphs from their tables, and describes the rows at each place by the former operators that they come from.
+/// It follows both graphs from their tables, and describes the rows at each place by the former operators that they
+/// come from.
 final class StateMatch {
     /// The rows of one former table or operator, after some filters, projections and exchanges.
     struct Branch: Equatable {
@@ -15,7 +17,8 @@ final class StateMatch {
 
         var origin: OperatorID
         var conditions: Set<Expression> = []
-        /// Their columns stand for results of the origin. They are only compared, and never computed.
+        /// The values of the columns, as expressions over the results of the origin. They are only compared, and never
+        /// computed.
         var values: [Expression]
         var placement: Placement = .asAtOrigin
     }
@@ -25,7 +28,7 @@ final class StateMatch {
 
     let catalog: Catalog
     let nodes: [OperatorID: GraphNode]
-    /// All that feed the former view.
+    /// All nodes that feed the former view.
     let formerNodes: [GraphNode]
     /// Whether no row of the former view has failed. Then the operators that hold results back have no effect.
     private let assumesNoFailures: Bool
@@ -33,7 +36,7 @@ final class StateMatch {
     /// For the node of each former table, the test that is false up to the start.
     private var laterTests: [OperatorID: Expression] = [:]
     private var flows: [OperatorID: Flow] = [:]
-    /// For the node of each former table, the one that the new graph reads.
+    /// For the node of each former table, the node of that table's version which the new graph reads.
     private(set) var tableNodes: [OperatorID: OperatorID] = [:]
     /// See ``Inheritance/operators``.
     private var operators: [Int: Int] = [:]

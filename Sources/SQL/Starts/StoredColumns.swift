@@ -1,11 +1,13 @@
 internal import Dataflow
 
-/// Computes merged rows into real columns, as an operator above them needs its input.
+/// Turns the per-version expressions of ``PlanMerge`` into real columns, because an operator above them, such as a
+/// join, needs one set of input columns for all versions of the view.
 ///
-/// A column that two consecutive versions compute alike is stored once. So is a column whose formula has changed. A column is NULL in
-/// the rows of versions that did not have it yet. The last columns say to which version a row belongs.
+/// A column that two consecutive versions compute alike is stored once. So is a column whose formula has changed. A
+/// column is NULL in the rows of versions that did not have it yet. The last columns say to which version a row
+/// belongs.
 struct StoredColumns {
-    /// One for each of the inputs.
+    /// The plan that computes the stored columns, for each of the inputs.
     private(set) var plans: [Plan] = []
     /// For each version, where its columns are stored.
     private(set) var places: [[Int]] = []

@@ -1,10 +1,11 @@
 internal import Dataflow
 
-/// The logic of a materialized view, for a view above it that has changed from now on.
+/// A copy of a materialized view's plan, for use inside another view that reads it and has changed from now on. Such a
+/// reader applies its new query only to records after a certain log position, its *start*.
 ///
-/// A row of a materialized view has no offset, so it does not tell to which version of the view above it belongs. The view above
-/// therefore computes these rows a second time, with one *mark* for each of its starts. A mark is a column that says whether the
-/// row has a record from that start on. The copy begins with the state of the view that it copies.
+/// A row of a materialized view has no offset, so it does not tell to which version of the reader it belongs. The
+/// reader therefore computes these rows a second time, with one *mark* for each of its starts. A mark is a column that
+/// says whether the row has a record from that start on. The copy begins with the state of the view that it copies.
 struct ViewCopy: Hashable {
     /// The view has the rows of all these plans. Their last columns are the marks.
     var parts: [Plan]

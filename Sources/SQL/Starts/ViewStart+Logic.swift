@@ -1,6 +1,8 @@
 internal import Dataflow
 
-/// Stores the plan of a view's version, and reads it back over the present versions of its tables and views.
+/// Converts between a ``Plan`` and the form in which the catalog stores it. A view that has changed from now on still
+/// applies its old query to earlier records, so the old plan is stored, and is later read back over the present
+/// versions of its tables and views.
 extension ViewStart.Logic {
     init(_ plan: Plan, statement: String, columns: [String]) throws(Failure) {
         self.init(statement: statement, columns: columns, steps: [], inputs: [])
@@ -155,7 +157,7 @@ extension ViewStart.Input {
 }
 
 extension Expression {
-    /// Begins the key of a call that stands for a column which is gone. The rest of the key says which.
+    /// The prefix of the key of a call that stands for a column which is gone. The rest of the key names the column.
     fileprivate static let lostPrefix: String = "lost "
 
     fileprivate var lostColumn: String? {
@@ -169,7 +171,8 @@ extension Expression {
 /// An earlier version may read a column that its table no longer has. If the table's first records are deleted, the view never reads the
 /// log from its start again, and what came of that column lives on in the view's state.
 extension Expression {
-    /// Stands for such a column. It is always NULL, but no rule can tell, and each column has its own.
+    /// Returns a placeholder for such a column. Its value is always NULL, but no optimiser rule can see that, and each
+    /// column gets a different placeholder.
     static func forgotten(_ name: String, type: DataType, offset: Expression) -> Expression {
         let number: Int64 = name.utf8.reduce(0) { ($0 &* 131 &+ Int64($1)) & 0xFFFF_FFFF_FFFF }
         let never: Expression = .call(

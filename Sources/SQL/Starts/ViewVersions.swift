@@ -1,6 +1,8 @@
 internal import Dataflow
 
-/// The versions of a view that still apply to some records: one that each start has ended, and the present one.
+/// Collects the versions of a view's query that still apply to some records, and merges them into the view's plan. A
+/// view has several such versions if it was changed *from now on*. Each of these changes is a *start*, which has ended
+/// one version. The last version is the present one.
 struct ViewVersions {
     private(set) var starts: [ViewStart] = []
     private var plans: [Plan]
@@ -29,7 +31,7 @@ struct ViewVersions {
     /// Whether the logic gives the same rows as the present version, whatever their columns are called.
     func isPresent(_ logic: ViewStart.Logic) -> Bool { logic.steps == present.steps }
 
-    /// Adds a start behind the others.
+    /// Adds a start after the existing ones.
     mutating func append(_ given: ViewStart) throws(Failure) {
         var start: ViewStart = given
         let (logic, plan) = try updated(start.former)
@@ -43,9 +45,10 @@ struct ViewVersions {
         return (try ViewStart.Logic(plan, statement: logic.statement, columns: logic.columns), plan)
     }
 
-    /// The plans whose rows the view has.
+    /// Returns the merged plans, whose rows together are the rows of the view.
     ///
-    /// - Parameter isLastNew: whether the last start is being made. It then learns what cannot be carried over.
+    /// - Parameter isLastNew: whether the last start is being made. That start then gets notes on what cannot be
+    /// carried over.
     mutating func merged(isLastNew: Bool = false) throws(Failure) -> [Plan] {
         let names: [[String]] = starts.map(\.former.columns) + [present.columns]
         let hints: PlanMerge.Hints = names.indices.map { version in
@@ -131,11 +134,11 @@ struct ViewVersions {
 /// told.
 private struct StartReport {
     let findings: PlanMerge.Findings
-    /// Names of columns.
+    /// The names of the columns that were added, that got another type, and whose aggregates begin anew.
     var added: [String] = []
     var retyped: [String] = []
     var restarted: [String] = []
-    /// Names of views. See ``ViewCopy``.
+    /// The names of the views that are computed a second time. See ``ViewCopy``.
     var copied: [String] = []
 
     func notes(isBeside: Bool) -> [String] {

@@ -1,6 +1,7 @@
 package import Dataflow
 
-/// What a ``Tracer`` has found.
+/// The result of a TRACE statement, as a ``Tracer`` has found it: the records that produced some rows of a view, how
+/// these rows have changed, and which steps have dropped other candidates.
 package struct TraceFindings {
     /// Rows of sources by their tables, and rows of the views in ``stops``. A row may be there twice. In a table without
     /// a key, it may have only its metadata.
@@ -32,7 +33,7 @@ package struct TraceFindings {
     package var records: Records = [:]
     /// Whether the replay has given the rows that are served.
     package var isFaithful: Bool = true
-    /// The oldest first, with the columns of the plan's query.
+    /// The changes of the rows, the oldest first, with the columns of the plan's query.
     package var changes: [(time: Int64, rows: [Delta])] = []
     /// The changes up to this time are not told apart.
     package var horizon: Int64 = .min

@@ -4,17 +4,17 @@ package import Dataflow
 /// `docs/decisions/0068-trace.md`.
 package struct TracePlan: Sendable {
     package let relation: Relation
-    /// Gives the rows that meet the condition, with the client's rights.
+    /// The query that gives the rows which meet the condition, with the client's rights.
     package let query: QueryPlan
     package let scanned: [RelationID]
     package let catalog: Catalog
-    /// nil if the client may not look behind the relation.
+    /// The relation's last operator. nil if the client may not read the relation's inputs.
     fileprivate(set) var root: OperatorID?
-    /// A view that the client may not look behind has no inputs here.
+    /// The operators to trace. A view whose inputs the client may not read has no inputs here.
     fileprivate(set) var nodes: [OperatorID: GraphNode] = [:]
     fileprivate(set) var terms: [SliceNeeds.Term] = []
 
-    /// Whether it takes rows from the shards after its query.
+    /// Whether the trace also reads rows from the shards after its query has run.
     package var readsShards: Bool {
         nodes.values.contains { node in
             switch node.kind {

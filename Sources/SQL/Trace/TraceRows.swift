@@ -1,6 +1,9 @@
 internal import Dataflow
 
-/// The values that some rows have in some columns.
+// Helpers for the batches of rows that a `Tracer` keeps while it replays a view's operators: selecting rows by their
+// values, cancelling and packing rows, and grouping changes by time.
+
+/// The set of values that some rows have in certain columns. It serves to find other rows with the same values.
 struct RowValueSet {
     private var table: KeyTable?
 
@@ -53,7 +56,7 @@ extension [Delta] {
         map { rows in rows.kept { isWanted(rows.weight(at: $0)) } }.filter { $0.count > 0 }
     }
 
-    /// Without the rows that cancel each other. Equal rows may stay apart.
+    /// These batches without the rows that cancel each other. Equal rows may stay apart.
     var net: [Delta] {
         let takesBack: Bool = contains { $0.weights?.withValues(as: Int64.self) { $0.contains { $0 <= 0 } } == true }
         return takesBack ? Consolidation.consolidate(self, types: self[0].columns.map(\.type)) : self

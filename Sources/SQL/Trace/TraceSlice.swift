@@ -1,9 +1,10 @@
 package import Dataflow
 
-/// The rows of one operator that a trace looks at.
+/// A filter that selects the rows of one operator which a TRACE statement looks at, so that the trace need not keep all
+/// rows.
 ///
-/// It differs from a ``RowSlice`` in two ways. Its sets have whole hashes, so that no stranger is reported. And a row on
-/// which a term fails is inside, so that its error is found.
+/// It differs from a ``RowSlice`` in two ways. Its sets have whole hashes, so that no unrelated row is reported. And it
+/// includes a row on which a term fails, so that the row's error is found.
 package struct TraceSlice: Sendable {
     package typealias Prefilter = (Delta) -> Delta
 
@@ -22,7 +23,8 @@ package struct TraceSlice: Sendable {
         }
     }
 
-    /// What truncates a table belongs to every slice.
+    /// Returns a function that keeps the rows of a batch which are in the slice. A batch that truncates a table belongs
+    /// to every slice.
     package func prefilter(keepsFailures: Bool = true) throws(QueryError) -> Prefilter {
         let values: [CompiledExpression] = try terms.map { term throws(QueryError) in try term.term.value.compiled() }
         return { all in

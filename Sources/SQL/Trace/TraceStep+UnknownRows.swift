@@ -1,7 +1,8 @@
 internal import Dataflow
 
-/// Recognises the operators that ``UnknownRows`` adds to a plan. The user has written none of their conditions, so a trace
-/// says only that a row is held back.
+/// Lets a trace recognise the operators that ``UnknownRows`` adds to a plan in order to hold back results which a
+/// failed or waiting row could change. The user has written none of their conditions, so a trace says only that a row
+/// is held back.
 extension TraceStep {
     static let heldBack: String = "held back, because a row that has failed or waits could change it"
 

@@ -1,8 +1,10 @@
 internal import Dataflow
 
-/// Finds the steps that have dropped rows which could have met the condition.
+/// The part of TRACE that explains why a row is missing from a view. It finds the steps, such as filters, joins and
+/// rankings, that have dropped rows which could have met the user's condition.
 ///
-/// A slice has all rows that affect such rows, such as their rivals in a ranking. The terms here leave those out.
+/// The replayed slice also has the rows that merely affect such rows, such as their rivals in a ranking. The terms here
+/// leave those rows out.
 extension Tracer {
     /// How many different errors of one operator are told apart.
     private static let errorsMax: Int = 20
@@ -114,7 +116,7 @@ extension Tracer {
         try note(.differs, "the result does not meet the condition" + values, rows, of: step, in: step)
     }
 
-    /// ": a is 1, b is 2". Empty unless there is just one row.
+    /// Describes the values of a row, as in ": a is 1, b is 2". Empty unless there is just one row.
     private static func values(_ columns: Set<Int>, of rows: [Delta], _ names: [String]) -> String {
         guard rows.rowCount == 1, !columns.isEmpty else { return "" }
         let parts: [String] = columns.sorted().map { place in
@@ -160,7 +162,7 @@ extension Tracer {
         return rest.filter { $0.count > 0 }
     }
 
-    /// The errors of groups and pairs. They name no records.
+    /// Notes the errors of groups and of joined pairs. These errors name no records.
     private func noteErrors(of step: TraceStep) {
         guard let errors: Delta = step.errors.first else { return }
         for row in 0..<min(errors.count, Self.errorsMax) {
@@ -224,7 +226,7 @@ extension Tracer {
         return join.kind == .anti ? [sides[0]] : sides
     }
 
-    /// What the operators of a view read, up to this step.
+    /// Returns the relations that the operators of a view read, up to this step.
     private static func relations(_ step: TraceStep, under view: RelationID) -> Set<RelationID> {
         if step.relation != view { return [step.relation] }
         switch step.node.kind {

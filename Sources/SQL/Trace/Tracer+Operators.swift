@@ -1,5 +1,8 @@
 internal import Dataflow
 
+// The part of TRACE that runs a single operator of a view. The real operator runs on a private worker over the rows
+// that the trace has selected, so the trace sees the same results and errors as the view.
+
 extension Tracer {
     /// Runs one operator on a worker of its own, with an epoch for each time at which an input changes.
     func run(_ node: GraphNode, over inputs: [(types: [DataType], history: TraceHistory)]) throws
@@ -94,7 +97,7 @@ private struct TraceOutputs: OutputProvider {
 }
 
 extension OperatorKind {
-    /// Without the short cuts that combine rows, or that depend on workers and epochs.
+    /// The operator without the optimisations that combine rows, or that depend on workers and epochs.
     fileprivate var plain: OperatorKind {
         switch self {
         case .aggregate(var aggregate):

@@ -1,6 +1,7 @@
 internal import Dataflow
 
-/// Goes from rows back to the records that have made them. Rows are found by their values, so operators know nothing of it.
+/// The part of TRACE that goes from a view's rows back to the records that have produced them. At each operator, the
+/// input rows are found by their values, so the operators need not record any lineage.
 extension Tracer {
     func records(behind rows: [Delta], of step: TraceStep) throws -> TraceFindings.Records {
         guard !rows.isEmpty else { return [:] }
@@ -43,7 +44,7 @@ extension Tracer {
         case .aggregate(let aggregate):
             return [first.having(aggregate.groupBy, in: RowValueSet(rows, aggregate.groupBy.indices, equality: .sql))]
         case .unionAll: return step.inputs.map { $0.rows.having(0..<width, in: RowValueSet(rows, 0..<width)) }
-        // Any row of an input may have led to them.
+        // Any row of an input may have led to the rows of a recursion.
         case .recursion: return step.inputs.map(\.rows)
         case .over(let over): return [same(over.partitionBy, among: first)]
         case .process(let process): return [same(process.partitionBy, among: first)]
@@ -60,7 +61,8 @@ extension Tracer {
         }
     }
 
-    /// The records at the offsets of these rows. One that leaves columns as they were needs the others of its key.
+    /// Returns the records at the offsets of these rows. A record that updates only some columns also needs the other
+    /// records of its key.
     private func versions(_ rows: [Delta], among records: [Delta], key: [Int], width: Int) -> [Delta] {
         let own: [Delta] = records.having(width...width + 1, in: RowValueSet(rows, width...width + 1))
         let partial: RowValueSet = RowValueSet(own.having(weight: UpsertWeight.keepsAny), key, equality: .sql)

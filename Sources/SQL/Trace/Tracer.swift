@@ -1,6 +1,10 @@
 package import Dataflow
 
-/// Where a ``Tracer`` gets its rows. All are of one frontier.
+// Runs a TRACE statement, which tells the user which records have produced some rows of a view, or why a row is
+// missing. The tracer replays the view's operators over only the relevant rows, a *slice*, and keeps each operator's
+// output for inspection.
+
+/// The source from which a ``Tracer`` gets its rows. All rows are as of the same position in the log.
 package protocol TraceInput: AnyObject {
     /// For each partition, the records in a slice. Columns that are not `needed` may be NULL.
     func records(of table: RelationID, in slice: TraceSlice, needed: Set<Int>, addsWatermarks: Bool) async throws
@@ -9,20 +13,20 @@ package protocol TraceInput: AnyObject {
     func watermarks(of table: RelationID) async throws -> [[(time: Int64, value: Int64)]]
     /// Returns the rows of a view in the slice, as the view serves them. It may return further rows.
     func rows(of view: RelationID, in slice: TraceSlice) async throws -> [Delta]
-    /// Is told of each further amount of memory, also of none. It throws to end the work.
+    /// Is called with each further amount of memory that the trace uses, which may be 0. It throws to end the trace.
     func take(_ bytes: Int) throws(QueryError)
 }
 
 /// One use of an operator, with its rows in a slice.
 final class TraceStep {
     let node: GraphNode
-    /// The view or table that it works for.
+    /// The view or table that the operator works for.
     let relation: RelationID
     var inputs: [TraceStep] = []
     var history: TraceHistory = TraceHistory()
-    /// What it gives in the end. For a source, all records.
+    /// The operator's final rows within the slice. For a source, these are all records.
     var rows: [Delta] = []
-    /// The same, and the other rows that it has made of its inputs.
+    /// The operator's final rows, including those outside the slice that it has made of its inputs.
     var made: [Delta] = []
     /// The rows that failed, with the columns ``TableSchema/rowErrorColumns``.
     var errors: [Delta] = []
@@ -54,7 +58,7 @@ package final class Tracer {
     private var stepCount: Int = 0
     private var scans: [(node: OperatorID, terms: Terms, needed: Set<Int>, history: TraceHistory)] = []
 
-    /// An operator counts once for each way that leads to it.
+    /// The limit on the steps of a trace. An operator counts once for each path that leads to it.
     private static let stepsMax: Int = 2_000
 
     package init(_ plan: TracePlan, input: any TraceInput, clock: Int64?, changesMax: Int) {
@@ -166,7 +170,7 @@ package final class Tracer {
         let leader: Int? = join.leader(sides)
         let (first, second): (Int, Int) = (leader ?? 0, 1 - (leader ?? 0))
         let one: TraceStep = try await self.step(ids[first], sides[first], for: step.relation)
-        // With other terms, it could lack a partner that exists.
+        // With terms on other columns than the keys, the second side could lack a partner that exists.
         var rest: Terms = SliceNeeds.terms(sides[second], on: join.keys[second], as: join.keys[second])
         if leader != nil {
             rest += try self.terms(join.keys[second], types[second], among: join.keys[first], of: one.history.all)
@@ -227,7 +231,8 @@ package final class Tracer {
 }
 
 extension OperatorKind {
-    /// The columns that it reads of its input, if `needed` are read of its rows. nil for all.
+    /// Returns the input columns that the operator reads if `needed` are read of its output. nil stands for all
+    /// columns.
     fileprivate func columnsRead(for needed: Set<Int>?) -> Set<Int>? {
         switch self {
         case .filter(let condition): needed?.union(condition.columns)

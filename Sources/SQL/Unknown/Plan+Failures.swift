@@ -1,5 +1,9 @@
 internal import Dataflow
 
+// Tells which plans and expressions can fail on a row, as by a division by zero, and builds expressions that test for
+// such a failure. In a view, a failed row becomes a dead letter, and `UnknownRows` uses these helpers to find the
+// results that the row could have changed.
+
 extension Plan {
     /// Whether this step itself can fail a row.
     var failsOwnRows: Bool {
@@ -11,10 +15,11 @@ extension Plan {
         }
     }
 
-    /// Whether rows may be missing from it because they have failed.
+    /// Whether rows may be missing from the plan because they have failed.
     var mayFail: Bool { failsOwnRows || inputs.contains(where: \.mayFail) }
 
-    /// Whether it is a part of a view, and may lack rows that wait or have failed. A one-off query fails as a whole instead.
+    /// Whether the plan is a part of a view, and may lack rows that wait or have failed. A one-off query fails as a
+    /// whole instead.
     var mayLackRows: Bool { mayWait || isMaintained && mayFail }
 
     private var isMaintained: Bool {

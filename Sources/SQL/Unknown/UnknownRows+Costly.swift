@@ -1,9 +1,10 @@
 internal import Dataflow
 
-/// Rule: a costly value is computed only once for a good row. Finding the failed rows would compute it a second time, and it may
-/// be most of the view's work.
+/// Keeps a costly value from being computed twice for each good row. ``UnknownRows`` finds the rows that fail in a step
+/// by evaluating its expressions again, and a costly expression may be most of the view's work.
 ///
-/// The step first tries its values without errors. Only rows that get a NULL go through the step as it was written.
+/// So the step first tries its values without raising errors. Only the rows that get a NULL go through the step as it
+/// was written.
 extension UnknownRows {
     /// - Parameter isWatched: whether a later step needs to know the rows that fail in this plan.
     func computingCostlyValuesOnce(_ plan: Plan, isWatched: Bool = false) -> Plan {
@@ -41,8 +42,8 @@ extension UnknownRows {
 }
 
 extension Expression {
-    /// Whether it calls a plug-in, matches patterns, or makes texts, documents or arrays. Arithmetic, casts of texts and paths into
-    /// documents are computed twice faster than their rows could be split.
+    /// Whether the expression calls a plug-in, matches patterns, or makes texts, documents or arrays. For arithmetic,
+    /// casts of texts and paths into documents, computing the value twice is faster than splitting the rows.
     fileprivate var isCostly: Bool {
         if case .call(let key, _, let type) = self {
             let makesBytes: Bool = type.storage == .bytes && !["->", "->>", "#>", "#>>"].contains(key.functionName)

@@ -1,9 +1,10 @@
 internal import Dataflow
 
-/// Rule: some values that can fail are computed before a step instead of behind it. The step then meets the row as unknown.
+/// Moves values that can fail from after a step to before it. The step then meets a failed row as an *unknown* row, and
+/// can hold back the results that this row could change (see ``UnknownRows``). Values are moved in two places:
 ///
-/// - Before row numbers and ranks. Otherwise the numbers that a view shows would skip that of a failed row.
-/// - Before sessions and overlapping windows that are aggregated, so that the row fails once, and not in each window.
+/// Before row numbers and ranks, because the numbers that a view shows would otherwise skip that of a failed row. And
+/// before sessions and overlapping windows that are aggregated, so that the row fails once, and not in each window.
 extension UnknownRows {
     func failingEarly(_ plan: Plan) throws(Failure) -> Plan {
         guard !isPartial, plan.mayFail else { return plan }
@@ -22,7 +23,8 @@ extension UnknownRows {
         }
     }
 
-    /// nil unless the plan is a projection over numbered rows, with values that can fail.
+    /// Moves the values that can fail before the numbering of the rows. nil unless the plan is a projection with such
+    /// values over numbered rows.
     private static func beforeNumbers(_ plan: Plan) -> Plan? {
         guard case .project(let input, let values) = plan else { return nil }
         var step: Plan = input

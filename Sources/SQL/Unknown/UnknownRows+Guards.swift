@@ -1,9 +1,12 @@
 internal import Dataflow
 
-/// Holds back the rows that an unknown row could still refute or change.
+/// Adds the steps to a view's plan that hold back the results which an unknown row could still refute or change. A row
+/// is *unknown* if it has failed, or if it waits for the answer of a recorded function. A plan with these steps is
+/// called *guarded*.
 ///
-/// Some results depend on each row that waits for an answer, such as a total, or groups by an answer. These are *running results*:
-/// they go on over the rows that have answers, and only conditions on them wait. No result goes on without a row that has failed.
+/// Some results depend on each row that waits for an answer, such as a total, or groups by an answer. These are
+/// *running results*: they go on over the rows that have answers, and only conditions on them wait. No result goes on
+/// without a row that has failed.
 extension UnknownRows {
     /// While `rows` has any, these columns have running results.
     private typealias Uncertainty = (rows: Plan, columns: Set<Int>)
@@ -215,7 +218,7 @@ extension UnknownRows {
 }
 
 extension AggregateCall {
-    /// Whether a condition on its result holds for more rows too, once it holds.
+    /// Whether a condition on the call's result, once it is true, stays true when more rows come.
     fileprivate func staysTrue(_ condition: Expression, of result: Expression) -> Bool {
         if function == .boolOr || function == .boolAnd {
             return condition == (function == .boolOr ? result : .not(result))

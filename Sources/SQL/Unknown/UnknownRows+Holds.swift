@@ -1,6 +1,8 @@
 internal import Dataflow
 
-/// The fallback: where a plan cannot tell which results a failed row could change, dead letters hold the whole view or sink.
+/// Decides whether a failed row must hold back a whole view or sink. ``UnknownRows`` normally holds back only the
+/// results that the row could change. Where the plan cannot tell which results these are, this fallback lets the row's
+/// dead letter hold all of them.
 extension UnknownRows {
     /// The hold that a plan needs. Call it after ``knownRows(of:)``, which finds the steps that cannot hold back single results.
     func failureHold(of plan: Plan) -> FailureHold? {

@@ -1,6 +1,7 @@
 internal import Dataflow
 
-/// Follows unknown rows through joins.
+/// Follows unknown rows, which have failed or wait for an answer, through joins. It finds the joined rows that they
+/// could still produce, so that ``UnknownRows`` can hold back the results that depend on these.
 extension UnknownRows {
     /// Rows of a join's right side that may still match, and how.
     struct Match {
@@ -37,7 +38,7 @@ extension UnknownRows {
         return all
     }
 
-    /// What may come of unknown rows on the left side of an inner or outer join.
+    /// Returns the joined rows that may come from unknown rows on the left side of an inner or outer join.
     private func pairs(of part: Part, _ right: Plan, _ others: [Match], _ join: Plan.Join, _ types: [DataType])
         throws(Failure) -> [Part]
     {
@@ -53,7 +54,7 @@ extension UnknownRows {
             }
             if part.hasFailed { own.failedSide = .left }
             if !own.leftKeys.isEmpty || part.hasFailed && own.condition != nil {
-                // What is not known yet may still refute each of its partners.
+                // Columns that are not known yet may still refute each of the row's partners.
                 let isExact: Bool =
                     others.isEmpty && own.leftKeys == join.leftKeys
                     && own.condition?.conjuncts.count == join.condition?.conjuncts.count
@@ -67,7 +68,7 @@ extension UnknownRows {
             mayStayAlone: join.kind != .inner)
     }
 
-    /// What may come of the rows that a match on the right side could meet.
+    /// Returns the joined rows that may come from the left rows which a match on the right side could meet.
     private func pairs(of left: Plan, _ match: Match, _ right: Plan, _ join: Plan.Join, _ types: [DataType])
         throws(Failure) -> [Part]
     {
@@ -169,7 +170,7 @@ extension Expression {
 }
 
 extension Plan.Join {
-    /// With its sides in each other's place. They have `width` and `count` columns.
+    /// Returns the join with its sides swapped. The left side has `width` columns, and the right side has `count`.
     func mirrored(width: Int, _ count: Int) -> Plan.Join {
         var other: Plan.Join = self
         swap(&other.leftKeys, &other.rightKeys)
@@ -194,7 +195,8 @@ extension Plan.Join {
         }
     }
 
-    /// With only those keys and conditions whose columns are known. A pair for which a condition fails may match.
+    /// Returns the join with only those keys and conditions whose columns are known. A pair for which a condition fails
+    /// may match.
     func weakened(width: Int, _ isKnown: (Int) -> Bool) -> Plan.Join {
         let kept: [Int] = leftKeys.indices.filter { isKnown(leftKeys[$0]) && isKnown(width + rightKeys[$0]) }
         let tests: [Expression] = (condition?.conjuncts ?? []).filter {

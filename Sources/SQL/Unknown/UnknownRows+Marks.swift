@@ -1,7 +1,9 @@
 internal import Dataflow
 
-/// Lets failed rows pass through a step beside the good ones, with a *mark*: a last column that is true for them. The step then
-/// tells which of its results they have touched. Unlike a join behind the step, this keeps no second copy of its rows.
+/// One way in which ``UnknownRows`` finds the results that a failed row could change, in order to hold them back. The
+/// failed rows pass through a step beside the good ones, with a *mark*: a last column that is true for them. The step
+/// then tells which of its results they have touched. Unlike a join after the step, this keeps no second copy of the
+/// step's rows.
 extension UnknownRows {
     /// The rows together with those of the parts, and the mark.
     func marked(_ rows: Plan, with parts: [Part]) throws(Failure) -> Plan {
@@ -20,7 +22,8 @@ extension UnknownRows {
         return try lowering.lower(all).eventTime(time) == nil ? nil : all
     }
 
-    /// `guarded`, which has a subset of the rows. nil if it would not close the same windows as they do, or not stay append-only.
+    /// Returns `guarded`, which has a subset of `rows`, or nil if it would not close the same windows as `rows`, or
+    /// would not stay append-only.
     func keepingPromises(of rows: Plan, _ guarded: Plan) throws(Failure) -> Plan? {
         let before: Lowered = try lowering.lower(rows)
         guard before.isAppendOnly || !before.eventTimes.isEmpty else { return guarded }
@@ -174,7 +177,8 @@ extension UnknownRows {
 }
 
 extension OperatorKind.Over {
-    /// The same over marked rows, with further calls. One of these is true if a marked row is among those that a result reads.
+    /// Returns the window functions over marked rows, with further calls. One of these calls is true if a marked row is
+    /// among the rows that a result reads.
     ///
     /// - Parameter known: the columns that the marked rows have.
     fileprivate func findingMarks(over input: Plan, known: Set<Int>) -> OperatorKind.Over {

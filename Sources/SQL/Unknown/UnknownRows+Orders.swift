@@ -1,12 +1,16 @@
 internal import Dataflow
 
+// Holds back the results of rankings, window functions, sessions and ASOF joins that an unknown row could change. A row
+// is unknown if it has failed, or waits for the answer of a recorded function (see `UnknownRows`). In these steps, a
+// missing row also makes the results of its neighbours wrong.
+
 /// A step in which a row changes others of its partition: a ranking, a window function, sessions, or an ASOF join.
 struct OrderedStep {
     /// The rows that change others. For a join, its right side.
     let input: Plan
-    /// Over the input, and over the step's own rows.
+    /// The partition columns, each with its position in the input and in the step's own rows.
     private(set) var keys: [(input: Int, own: Int)] = []
-    /// Set if a row changes none that this puts before it.
+    /// The step's sort key, if a row cannot change the rows that come before it in that order.
     private(set) var order: SortKey?
     /// The step's top-n, if the step is a ranking that does not output its row numbers.
     private(set) var top: OperatorKind.TopN?
@@ -56,9 +60,10 @@ struct OrderedStep {
     /// Whether nothing tells which rows a row of the part changes.
     func changesAll(_ part: UnknownRows.Part) -> Bool { part.known.isDisjoint(with: placingColumns) }
 
-    /// Between the step's own rows, and those of a part that may change them.
+    /// Returns the join between the step's own rows and the rows of a part that may change them.
     ///
-    /// - Parameter isTimed: whether the order is by an event time. That is never NULL, and a plain comparison lets old rows go.
+    /// - Parameter isTimed: whether the order is by an event time. An event time is never NULL, and a plain comparison
+    /// lets the join delete old rows.
     fileprivate func join(_ own: [Expression], _ part: UnknownRows.Part, isTimed: Bool = false) throws(Failure)
         -> Plan.Join
     {
@@ -82,7 +87,7 @@ struct OrderedStep {
 }
 
 extension Plan {
-    /// For a step that keeps the first rows of each partition. nil for other steps.
+    /// The specification of a step that keeps the first rows of each partition. nil for other steps.
     var ranking: OperatorKind.TopN? {
         switch self {
         case .topN(_, let partition, let sorted, let limit, let isNumbered):
@@ -100,7 +105,7 @@ extension UnknownRows {
     /// its limit. A longer ranking holds back all rows behind a failed one instead.
     private static let numberedLimitMax: Int = 100
 
-    /// The rows of such a step that an unknown row may change.
+    /// Returns the rows of an ``OrderedStep`` that an unknown row may change.
     func heldParts(of plan: Plan) throws(Failure) -> [Part] {
         guard let step = OrderedStep(plan) else { return [] }
         let known: Set<Int> = Set(plan.inputs[0].types.indices)

@@ -1,5 +1,9 @@
 internal import Dataflow
 
+// Describes rows that are missing from a step of a view because they have failed or wait for an answer. A `Part` is a
+// plan that yields such rows with the columns that are known of them. `UnknownRows` passes parts up through the plan to
+// find the results that must be held back.
+
 extension UnknownRows {
     /// Rows that may still come. Columns that are not `known` may have any value.
     struct Part {
@@ -14,7 +18,8 @@ extension UnknownRows {
         /// Whether each row stands for at most one row that may come.
         var isSingle: Bool = true
 
-        /// Matters only for rows that wait. No result goes on without a row that has failed.
+        /// How certain it is that the rows will come. This matters only for rows that wait, because no result goes on
+        /// without a row that has failed.
         enum Kind {
             /// Some answers would leave them out.
             case possible
@@ -67,7 +72,7 @@ extension UnknownRows {
             return columns.sorted().map { .isNull(all[$0]) }
         }
 
-        /// Without the rows that the condition refuses whatever their unknown columns are.
+        /// Returns the part without the rows that the condition refuses whatever their unknown columns are.
         func filtered(_ condition: Expression) -> Part {
             let tests: [Expression] = condition.conjuncts.compactMap { test in
                 guard hasFailed else { return knows(test) ? test.quiet : nil }
@@ -77,7 +82,7 @@ extension UnknownRows {
             return with(rows: .filtered(rows, tests))
         }
 
-        /// nil is a column that is not known.
+        /// Returns the part with the columns that `value` gives. Where it gives nil, the column is not known.
         func projected(_ types: [DataType], _ value: (Int) -> Expression?) -> Part {
             var result: Part = with(rows: rows)
             result.known = []
@@ -124,9 +129,9 @@ extension UnknownRows {
             return projected(types) { columns.indices.contains($0 - first) ? columns[$0 - first] : nil }
         }
 
-        /// As one side of a join's rows, of whose partners only the keys are known.
+        /// Returns the part as one side of a join's rows. Of the other side, only the keys are known.
         ///
-        /// - Parameter keys: its own columns, by the join's columns that equal them.
+        /// - Parameter keys: the part's own columns, by the join's columns that equal them.
         func partnered(_ types: [DataType], at first: Int, keys: some Sequence<(Int, Int)>, mayStayAlone: Bool)
             -> [Part]
         {
@@ -141,9 +146,9 @@ extension UnknownRows {
             return mayStayAlone && !equal.isEmpty ? [matched, unmatched(types, at: first)] : [matched]
         }
 
-        /// As one side of an outer join's rows, with NULLs for the other.
+        /// Returns the part as one side of an outer join's rows, with NULLs for the other side.
         ///
-        /// - Parameter width: how many of its columns belong to that side; nil for all.
+        /// - Parameter width: how many of the part's columns belong to that side; nil for all.
         func unmatched(_ types: [DataType], at first: Int, width: Int? = nil) -> Part {
             let columns: [Expression] = Array(rows.columns.prefix(width ?? .max))
             return projected(types) {

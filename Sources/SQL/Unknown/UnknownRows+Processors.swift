@@ -1,6 +1,7 @@
 internal import Dataflow
 
-/// A processor or a pattern keeps a state for each key. A failed row makes that state unknown, so its key gives no more rows.
+/// Handles failed rows for processors and patterns, which keep a state for each key. After a row of a key has failed,
+/// the key's state is unknown. So the processor gives no more rows for that key, instead of wrong ones.
 extension UnknownRows {
     /// The same plan, in which each processor stops a key at its first failure.
     func stoppingFailedKeys(_ plan: Plan) -> Plan {

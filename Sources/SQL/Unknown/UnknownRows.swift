@@ -1,7 +1,11 @@
 internal import Dataflow
 
-/// Finds the rows of an optimised plan that are *unknown*: they have failed, or they lack the answer of a recorded function.
-/// ``knownRows(of:)`` holds back the results that they could change. See `docs/decisions/0117-failed-rows.md`.
+/// Rewrites a view's optimised plan so that the view shows no result which a missing row could make wrong, such as a
+/// sum that lacks a row.
+///
+/// A row is *unknown* if it has failed, or if it lacks the answer of a recorded function. This type finds the unknown
+/// rows at each step, as ``Part``s, and ``knownRows(of:)`` holds back the results that they could change. See
+/// `docs/decisions/0117-failed-rows.md`.
 struct UnknownRows {
     /// The findings that all copies of an ``UnknownRows`` share.
     final class Findings {
@@ -20,7 +24,8 @@ struct UnknownRows {
     let findings = Findings()
     /// Whether aggregates and ranks show their results over the rows that are known.
     var isPartial: Bool = false
-    /// Whether they do so at least while rows wait, because ``complete(_:of:times:)`` holds back whole windows.
+    /// Whether aggregates and ranks show such results at least while rows wait, because ``complete(_:of:times:)`` holds
+    /// back whole windows.
     var holdsWholeWindows: Bool = false
     /// Whether a row whose call of a recorded function has failed is unknown too.
     var includesFailedCalls: Bool = true
@@ -91,7 +96,7 @@ struct UnknownRows {
         return findings.definitions[view.id]
     }
 
-    /// True where one of these lacks an answer. nil if they call nothing.
+    /// Returns the test whether one of these values lacks an answer. nil if they call no recorded function.
     func lack(in values: [Expression]) -> Expression? {
         .any(
             values.filter { !$0.waits.isEmpty }.map { value in
@@ -103,7 +108,7 @@ struct UnknownRows {
             })
     }
 
-    /// The rows that are there. Where it can, it reads the operators that the view has anyway.
+    /// Returns a plan for the rows that are present. Where possible, it reads the operators that the view has anyway.
     func present(_ plan: Plan) throws(Failure) -> Plan {
         guard isForeign else { return plan.mayWait ? plan : try guarded(plan) }
         return step(plan, over: try plan.inputs.map(present))
@@ -153,7 +158,7 @@ struct UnknownRows {
         case .cross(let left, let right, _):
             return try parts(of: left).map { $0.repeatable.padded(to: types) }
                 + parts(of: right).map { $0.repeatable.padded(to: types, at: left.types.count) }
-        // Any row may follow from one that comes.
+        // In a recursion, any row may follow from an unknown row.
         case .analytic(let sides, .recursion):
             return try sides.withoutRecursion.map(parts).joined().map { $0.repeatable.projected(types) { _ in nil } }
         default: break
@@ -206,7 +211,7 @@ struct UnknownRows {
         }
     }
 
-    /// What becomes of a part in a step with one input.
+    /// Returns the parts that a part becomes in a step with one input.
     func passed(_ part: Part, through plan: Plan) -> [Part] {
         let types: [DataType] = plan.types
         switch plan {
