@@ -15,7 +15,7 @@ final class Checklist: Sendable {
         self.gate = gate
     }
 
-    /// What is left to do, and what to run for it.
+    /// One message for each omission, with the command that mends it.
     var openItems: [String] {
         var items: [String] = []
         if backupTime.with({ $0 }) == 0 {
@@ -45,7 +45,7 @@ final class Checklist: Sendable {
             guard await runtime.status(isBrief: true).isReady else { return .after(.milliseconds(500)) }
             let time: Int64
             do throws(CoordinationError) { time = try await runtime.backupNotes().map(\.time).max() ?? 0 } catch {
-                // The status tells of an outage anyway.
+                // The error is not reported, because the node's status already shows an outage of the log.
                 return .after(.seconds(10))
             }
             backupTime.with { $0 = time }

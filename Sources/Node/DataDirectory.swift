@@ -52,7 +52,7 @@ final class DataDirectory: Sendable {
             let text = String(decoding: known, as: UTF8.self).trimmingCharacters(in: .whitespacesAndNewlines)
             if !text.isEmpty { return text }
         }
-        // 32 digits.
+        // The highest bit is set, so the id always has 32 hexadecimal digits.
         let id = String(UInt128.random(in: 1 << 127 ... .max), radix: 16)
         try Data((id + "\n").utf8).write(to: URL(fileURLWithPath: path), options: .atomic)
         return id

@@ -7,12 +7,13 @@ internal import Session
 /// A relation and the statement that created it, as `GET /admin/v1/pipeline` shows them.
 struct DeployedRelation: Sendable, Equatable, Codable {
     var name: String
-    /// As in its CREATE statement: `TABLE`, `MATERIALIZED VIEW`, `VIEW` or `SINK`.
+    /// The kind, as its CREATE statement names it: `TABLE`, `MATERIALIZED VIEW`, `VIEW` or `SINK`.
     var kind: String
     var statement: String
     /// The relations that it reads.
     var dependencies: [String]
-    /// Whether it is a table whose first records were deleted, and whether their rows went with them. nil for no.
+    /// Whether this is a table whose first records were deleted, and whether their rows were lost with them. nil means
+    /// no.
     var lostRecords: Bool?
     var lostRows: Bool?
     /// See ``Relation/since``.

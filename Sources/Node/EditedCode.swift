@@ -3,14 +3,17 @@ internal import Foundation
 internal import Logging
 internal import Plugins
 
-/// Finds Python functions that were edited since the last start, and have kept their version.
+/// Finds Python functions that were edited since the last start but have kept their version. Views that call such a
+/// function may hold results of the old code, so the node warns or rebuilds them. The digests of the code are kept in
+/// `python.json` in the data directory.
 struct EditedCode: Sendable {
-    /// The keys of these items.
+    /// The keys of the edited functions.
     private(set) var keys: Set<String> = []
     private let file: URL
     private let logger: Logger
 
-    /// The items count as edited until ``forget()``, also if this start fails.
+    /// Compares the loaded code with the stored digests. A function counts as edited until ``forget()``, even if this
+    /// start fails.
     init(data: String, _ logger: Logger) {
         (file, self.logger) = (URL(filePath: data + "/python.json"), logger)
         var now: [String: Int] = PluginLibrary.digests
@@ -27,7 +30,7 @@ struct EditedCode: Sendable {
     /// Notes that the views have the results of the code that is loaded now.
     func forget() { store(PluginLibrary.digests) }
 
-    /// Leaves it to the operator.
+    /// Logs a warning about the edited functions, and forgets them. The operator decides whether to rebuild the views.
     func warn() {
         guard !keys.isEmpty else { return }
         logger.warning(

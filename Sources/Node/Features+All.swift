@@ -8,8 +8,12 @@ internal import Session
 internal import Subscriptions
 internal import Traces
 
+// The list of all features that are built into the `dataprism` binary. A feature adds its own SQL statements, such as
+// those for releases or roles, to the compiler and the sessions.
+
 extension Features {
-    /// Corrections has the forms of `ALTER TABLE` that PostgreSQL's grammar reads, so it follows those with others.
+    /// The order matters: `CorrectionFeature` takes the forms of `ALTER TABLE` that PostgreSQL's grammar reads, so it
+    /// must follow the features that have other forms.
     static let all = Features([
         ReleaseFeature(),
         QualityFeature(),

@@ -20,7 +20,8 @@ struct KnownLog {
         known = lines.first.map { ($0, lines.count > 1 ? lines[1].trimmingCharacters(in: .newlines) : "") }
     }
 
-    /// Call this before the log is opened, because opening would create one.
+    /// Throws if the known log has vanished. Call this before the log is opened, because opening would create a new
+    /// log.
     func checkThere(_ settings: NodeSettings) throws {
         guard let known, isBound(settings), settings.log.isMissing else { return }
         throw failure(known.id, settings, "there is no log in \(settings.log.place)")
@@ -68,7 +69,7 @@ struct KnownLog {
         guard let known, known.place.hasPrefix("/"), !LogLocation.embedded(directory: known.place).isMissing else {
             return false
         }
-        // If the former log lies in this very data directory, that has noted the new place by now.
+        // If the former log lies in this same data directory, the file there has noted the new place by now.
         let former: (id: String, place: String)? = KnownLog(known.place + "/..").known
         return former?.id == known.id && former?.place == known.place
             && EmbeddedLog.original(in: known.place) != EmbeddedLog.original(in: directory)

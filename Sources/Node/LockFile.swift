@@ -2,7 +2,8 @@ internal import Commands
 internal import Glibc
 internal import Log
 
-/// A file that belongs to one process, and names that process. The kernel releases its lock when the process ends.
+/// A lock file that keeps two processes from using one directory. The file holds its owner's process id. The kernel
+/// releases the lock when the process ends.
 final class LockFile: Sendable {
     /// Another process holds the file. The value is its number, if known.
     struct Held: Error {
@@ -60,7 +61,7 @@ final class LockFile: Sendable {
         for number in 1...tries {
             if flock(descriptor, LOCK_SH | LOCK_NB) == 0 { return .nobody }
             if let pid = written(descriptor), hasOpen(pid, descriptor) { return .process(pid) }
-            // It may have been locked just now, before the number was written.
+            // The file may have been locked just now, before the process id was written.
             if number < tries { poll(nil, 0, pause) }
         }
         return .unknown

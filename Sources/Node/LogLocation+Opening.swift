@@ -2,8 +2,11 @@ internal import Commands
 internal import Log
 internal import Logging
 
+// Opens the event log for a starting node. If the log is in Kafka, the node tries again for a while, because the
+// brokers may be starting at the same time.
+
 extension LogLocation {
-    /// How long a node that starts waits for its brokers. They may be starting, too.
+    /// How long a starting node waits for the brokers.
     private static let brokersTimeout = Duration.seconds(60)
 
     func openForNode(readAheadBytes: Int, _ logger: Logger) async throws -> any StoredLog {

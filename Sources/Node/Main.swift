@@ -88,7 +88,7 @@ struct Dataprism: AsyncParsableCommand {
         end(0)
     }
 
-    /// What to say of a mistyped command. The parser would blame the flags behind it.
+    /// The message for a mistyped command, or nil. The parser itself would blame the flags behind that command.
     private static var unknownCommand: String? {
         var (known, path): (CommandConfiguration, String) = (configuration, "dataprism")
         for word in CommandLine.arguments.dropFirst().prefix(while: { !$0.hasPrefix("-") && $0 != "help" }) {
@@ -108,7 +108,8 @@ struct Dataprism: AsyncParsableCommand {
         return nil
     }
 
-    /// Skips the exit handlers of libraries. They free memory that librdkafka's threads may still use.
+    /// Ends the process without the exit handlers of libraries, because those free memory that librdkafka's threads may
+    /// still use.
     private static func end(_ code: Int32) -> Never {
         // A reader that has had enough, such as head, is no failure.
         guard fflush(nil) != 0, errno != EPIPE, code == 0 else { _exit(code) }

@@ -33,7 +33,7 @@ struct NodeAssembly {
     private let log: any StoredLog
     private let logger: Logger
     private let link: ClusterLink?
-    /// What a restore or a copy had stopped when the node started.
+    /// The sinks, sources and log-ins that were stopped at the node's start, because the log was restored or copied.
     private let held: LogHome.Held?
     /// The port, once the server takes requests.
     private let port = AsyncStream.makeStream(of: Int.self, bufferingPolicy: .bufferingNewest(1))
@@ -251,16 +251,19 @@ private struct RuntimeService: Service {
             return
         } catch {
             let message = "\(error)"
-            // A service that ends before it was asked to caused this. What the others report is a consequence.
+            // A service that ends before it was asked to is the cause of the stop. What the other services report is
+            // only a consequence.
             let isFirst = !Task.isShuttingDownGracefully
             failure.with { $0 = isFirst ? message : $0 ?? message }
         }
     }
 
-    /// Longer than ``NodeLifecycle/Settings/drainTimeout``, so only a node that cannot reach the log stops without having left.
+    /// How long a node may take to leave. This is longer than ``NodeLifecycle/Settings/drainTimeout``, so only a node
+    /// that cannot reach the log stops without having left.
     private static let leaveLimit = Duration.seconds(25)
 }
 
+/// Runs the HTTP server as a service, and reports its port once that is bound.
 private struct HTTPService: Service {
     let api: HTTPAPI
     let logger: Logger
@@ -303,8 +306,8 @@ extension Error {
 
 /// A service that finishes its work and then waits until it is asked to stop.
 ///
-/// The group stops its services one after the other. It treats one that ends on its own meanwhile as a fault, cancels
-/// the rest and does not say why.
+/// The service group stops its services one after the other. If a service ends by itself meanwhile, the group treats
+/// that as a fault, cancels the rest, and does not say why.
 private struct LingeringService: Service {
     let service: any Service
     let ended: AsyncStream<Void>.Continuation
@@ -339,7 +342,8 @@ private struct BodyService: Service {
 }
 
 extension NodeAssembly {
-    /// For a command that ends by itself, and so cannot wait for a missing plug-in. False if the node was stopped.
+    /// Waits until the node is ready, and returns false if it was stopped. A missing plug-in is an error, because this
+    /// is for commands that end by themselves and cannot wait for one.
     func becomesReady() async throws(CommandFailure) -> Bool {
         while await !runtime.waitUntilReady(atMost: .milliseconds(100)) {
             if let pause: String = await runtime.pluginPause { throw CommandFailure(pause) }

@@ -1,12 +1,13 @@
 internal import Commands
 internal import Glibc
 
-/// The addresses that begin with the same bits, such as `10.0.0.0/8`.
+/// A range of IP addresses in CIDR notation, such as `10.0.0.0/8`. The setting `--proxy` names the trusted proxies with
+/// such ranges.
 struct AddressRange: Sendable {
     private let base: IPAddress
     private let bits: Int
 
-    /// `ADDRESS` or `ADDRESS/BITS`.
+    /// Parses `ADDRESS` or `ADDRESS/BITS`.
     init?(_ text: String) {
         let parts: [Substring] = text.split(separator: "/", maxSplits: 1, omittingEmptySubsequences: false)
         let all: Int = parts[0].contains(":") ? 128 : 32

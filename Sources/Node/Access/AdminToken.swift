@@ -10,7 +10,7 @@ struct AdminToken: Sendable {
     private static let bytesMin: Int = 16
 
     private let path: String
-    /// Whether the node makes the file itself.
+    /// Whether the node creates the file itself, because no `--admin-token-file` was given.
     private let isOwn: Bool
     private let logger: Logger
     private let told: Mutexed<String> = Mutexed("")
@@ -22,7 +22,7 @@ struct AdminToken: Sendable {
 
     var exists: Bool { access(path, F_OK) == 0 }
 
-    /// Makes the node's own file, unless it is there.
+    /// Creates the node's own token file with a new token, unless the file exists.
     func provide() {
         guard isOwn, !exists else { return }
         let descriptor: Int32 = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0o600)
@@ -37,7 +37,7 @@ struct AdminToken: Sendable {
         logger.notice("clients must log in; the token of the user admin is in a file", metadata: ["file": "\(path)"])
     }
 
-    /// Comparing hashes takes no time that tells of the token.
+    /// Whether `secret` is the token. Hashes are compared, so the time that this takes reveals nothing about the token.
     func accepts(_ secret: String) -> Bool { hash == Token.hash(of: secret) }
 
     /// The hash of the token. It is nil if the file is missing or has no valid token.

@@ -16,7 +16,8 @@ struct ClientPeer: Sendable {
 
 /// What is known about the other end of one connection. It is worked out once.
 final class ClientConnection: Sendable {
-    /// The connection whose requests this task answers.
+    /// What the node knows about the other end of one client connection. The facts are found once, and serve all
+    /// requests on that connection.
     @TaskLocal static var current: ClientConnection?
 
     /// The client that has last logged in on this connection.
@@ -38,12 +39,14 @@ final class ClientConnection: Sendable {
 
     var isProxy: Bool { !proxies.isEmpty }
 
-    /// The certificate of a proxy says nothing about its clients.
+    /// Notes the certificate that the other end has shown. A proxy's certificate is ignored, because it says nothing
+    /// about the proxy's clients.
     func accept(certificateOf name: String, expires: Int) {
         if !isProxy { certificate.withLock { $0 = (name, expires) } }
     }
 
-    /// The other end itself. A connection may outlive its certificate, but the name does not.
+    /// The other end of the connection, which may be a proxy. Once its certificate has expired, the certificate's name
+    /// no longer counts.
     var peer: ClientPeer {
         var peer: ClientPeer = direct
         if let shown = certificate.withLock({ $0 }), time(nil) <= shown.expires { peer.certificateName = shown.name }
@@ -61,7 +64,7 @@ final class ClientConnection: Sendable {
             values.flatMap { $0.lowercased().split { $0 == "," || $0 == " " || $0 == "\t" }.map(String.init) }
         }
         var peer: ClientPeer = direct
-        // Each proxy adds its own client at the end. What comes before the first stranger is the stranger's word.
+        // Each proxy appends its own client's address. Anything before the last untrusted address may be forged.
         for item in items(addresses).reversed() {
             guard let address: IPAddress = IPAddress(forwarded: item) else { break }
             peer.address = address.description

@@ -7,6 +7,9 @@ internal import Logging
 internal import NIOCore
 internal import Session
 
+// Authentication. The `Gate` checks the token, password or certificate of each client on any port, and answers with an
+// `Admission`, which says who the client is and which rights it has.
+
 /// The result of a successful log-in. The client's connection keeps it, so that the next request needs no hash of a
 /// token or a password.
 struct Admission: Sendable {
@@ -20,12 +23,14 @@ struct Admission: Sendable {
     /// When the admission expires, in microseconds since 1970.
     fileprivate var expires: Int64 = .max
     fileprivate(set) var connection: RoleUse.Share?
-    /// The topics that it was allowed to push to with these rights, and whether also to delete rows.
+    /// The topics to which the client was allowed to push under these rights, and for each whether it may also delete
+    /// rows.
     private(set) var pushes: [String: Bool] = [:]
 
     func release() { connection?.release() }
 
-    /// Notes that `client` was allowed a push under `policy`, if this is still its admission.
+    /// Notes that `client` was allowed a push under `policy`, unless the connection's log-in or policy has changed
+    /// since.
     mutating func allow(pushTo topic: String, deletes: Bool, for client: Admission?, under policy: Policy?) {
         guard client?.proof == proof, rights?.policy === policy else { return }
         pushes[topic] = deletes || pushes[topic] == true
@@ -59,7 +64,7 @@ extension Admission {
 /// While no user exists and the settings demand no log-in, the node is *open* and admits everybody. The token in the
 /// node's ``AdminToken`` file is checked without the log, so an administrator can get in when the log is down.
 final class Gate: Sendable {
-    /// How long a connection goes on with the token of the node's file, before that is read again.
+    /// How long a connection may use the admin token before the token's file is read again, in microseconds.
     static let adminTokenTime: Int64 = 2_000_000
     static let hint: String =
         "Log in with `dataprism login URL`, or send the header Authorization: Bearer TOKEN."
@@ -87,19 +92,21 @@ final class Gate: Sendable {
         runtime.watchUsers { [adminToken] hasUsers in if hasUsers { adminToken.provide() } }
     }
 
-    /// Whether everybody may do everything. While the node starts, its file tells whether it has had users.
+    /// Whether everybody may do everything. Until a starting node has read its policy, the admin token's file tells
+    /// whether users have existed.
     var isOpen: Bool { !needsLogIn && !(runtime.lastPolicy?.hasUsers ?? adminToken.exists) }
 
     /// Whether the node knows that no user exists. A node that cannot read the control log may have missed the first one.
     var isSurelyOpen: Bool { !needsLogIn && runtime.currentPolicy?.hasUsers == false }
 
-    /// Like ``isSurelyOpen``, but it waits a moment for a node that is behind, and fails if that stays behind.
+    /// Like ``isSurelyOpen``, but waits a moment if the node is behind the control log, and throws if the node stays
+    /// behind.
     func confirmOpen(acceptsOldRights: Bool) async throws(Failure) -> Bool {
         guard isOpen else { return false }
         return try await !policy(acceptsOldRights).hasUsers
     }
 
-    /// The admission of this connection, if nothing has changed since. It never waits.
+    /// Returns the admission that the connection already has, if that is still valid. This never waits.
     func known(_ header: String?, _ peer: ClientPeer, _ connection: ClientConnection?) -> Admission? {
         if isSurelyOpen { return Admission(anyoneAt: peer) }
         guard var last: Admission = connection?.admission.with({ $0 }), peer.isPrivate,
@@ -110,7 +117,8 @@ final class Gate: Sendable {
         return last
     }
 
-    /// - Parameter acceptsOldRights: whether it may go by what the node has last read, even if that is long ago.
+    /// Authenticates an HTTP request by its Authorization header or its client certificate.
+    /// - Parameter acceptsOldRights: whether the policy that the node has last read will do, however old that is.
     func admit(
         _ header: String?, _ peer: ClientPeer, _ connection: ClientConnection?, acceptsOldRights: Bool
     ) async throws(Failure) -> Admission {
@@ -128,7 +136,7 @@ final class Gate: Sendable {
             proof: [header, peer.certificateName], acceptsOldRights: acceptsOldRights)
     }
 
-    /// What a client must prove that it knows, to log in as this user by SCRAM.
+    /// Returns the SCRAM verifier of a user's password. A name that cannot log in gets a made-up verifier.
     func verifier(of name: String) async throws(Failure) -> PasswordVerifier {
         let role: Role? = await newest(try await policy(false), false).access[role: name]
         let madeUp = PasswordVerifier(madeUpFor: name, secret: adminToken.hash ?? ownSecret)
@@ -163,7 +171,7 @@ final class Gate: Sendable {
     private func identify(
         _ credential: Credential, _ peer: ClientPeer, verified: String?, _ acceptsOldRights: Bool
     ) async throws(Failure) -> Admission {
-        // This needs no log, so it also works when nothing else does.
+        // The admin token needs no log, so it also works when the log is down.
         if case .bearer(let secret) = credential, adminToken.accepts(secret) {
             return Admission(
                 client: Client(.admin, address: peer.address), expires: WallClock.microseconds + Self.adminTokenTime)
@@ -207,7 +215,7 @@ final class Gate: Sendable {
                 reason = error.reason
             }
         }
-        // The check may have taken long.
+        // The check of the credential may have taken long, so the policy is read again.
         policy = try await self.policy(acceptsOldRights)
         guard let identity,
             let rights: Rights = policy.rights(of: identity, now: WallClock.microseconds)?.with(session),
@@ -237,7 +245,8 @@ final class Gate: Sendable {
         return runtime.lastPolicy ?? known
     }
 
-    /// Why a client with these rights may use nothing but named queries. It is written to the audit log.
+    /// Returns the error for a client that sends SQL but may only call named queries, and writes the refusal to the
+    /// audit log.
     func refusal(ofSQL action: String, _ client: Client, _ rights: Rights) async -> SessionError {
         let reason: String =
             "permission denied: \"\(rights.login.user)\" has a NOSQL role, and can only call named queries"
@@ -256,7 +265,7 @@ final class Gate: Sendable {
     }
 }
 
-/// What a client has shown. A header counts before a certificate.
+/// The proof of identity that a client has shown. An Authorization header takes precedence over a certificate.
 enum Credential {
     case bearer(String)
     /// `fits` tells whether the password belongs to a verifier.

@@ -46,7 +46,7 @@ struct GateMiddleware: RouterMiddleware {
         }
     }
 
-    /// nil if the client has not logged in, and need not.
+    /// Authenticates the request. Returns nil if the client has not logged in and does not have to.
     private func admit(_ request: Request, _ context: NodeRequestContext, _ rule: RouteRule) async throws -> Admission?
     {
         let (header, connection): (String?, ClientConnection?) = (request.headers[.authorization], .current)
@@ -73,7 +73,8 @@ struct GateMiddleware: RouterMiddleware {
 }
 
 extension NodeRequestContext {
-    /// Who asks. Only the routes whose rule is ``RouteRule/nobody`` are reached without a log-in, and signed pushes.
+    /// The client that has sent the request. Without a log-in, a request only reaches the routes whose rule is
+    /// ``RouteRule/nobody``, or is a signed push.
     var client: Client { admission?.client ?? Client(.user(""), address: peer.address) }
 
     /// The client's rights. They are nil if nothing restricts the client.

@@ -6,7 +6,7 @@ internal import Foundation
 
 /// A key of an identity provider (RFC 7517) or of an application, which checks the signatures of its tokens.
 struct OpenIDKey: Sendable {
-    /// A way to sign (RFC 7518). `none` is not among them.
+    /// A signature algorithm (RFC 7518). The algorithm `none` is not accepted.
     struct Algorithm: Sendable {
         let name: String
         /// `RSA`, a curve, or ``OpenIDKey/secretKind``.
@@ -55,7 +55,7 @@ struct OpenIDKey: Sendable {
         encoded = key.encoded
     }
 
-    /// nil if the secret is too short.
+    /// Makes a key of a shared secret. Returns nil if the secret is too short.
     init?(secret: String) {
         guard secret.utf8.count >= Self.secretBytesMin else { return nil }
         id = nil
@@ -64,7 +64,7 @@ struct OpenIDKey: Sendable {
         encoded = Array(secret.utf8)
     }
 
-    /// nil for a key that is not for signatures, is weak, or is of an unknown kind.
+    /// Reads a JSON Web Key. Returns nil if the key is not for signatures, is weak, or is of an unknown kind.
     init?(_ fields: [String: Any]) {
         func bytes(_ name: String) -> [UInt8]? { (fields[name] as? String).flatMap { Base64.decodeFromURL($0[...]) } }
         guard fields["use"] as? String ?? "sig" == "sig", (fields["key_ops"] as? [String])?.contains("verify") ?? true
@@ -128,7 +128,7 @@ struct OpenIDKey: Sendable {
     }
 }
 
-/// As much of DER as keys and signatures need. A value has less than 64 KB.
+/// Encodes the few DER values that keys and signatures need. A value must be smaller than 64 KB.
 private enum DER {
     static let null: [UInt8] = [5, 0]
 

@@ -18,14 +18,15 @@ actor OpenIDKeys {
     }
 
     private static let pause: Duration = .seconds(5)
-    /// After this time they are fetched again, so that a withdrawn key stops counting.
+    /// After this time the keys are fetched again, so that a withdrawn key stops being accepted.
     private static let freshTime: Duration = .seconds(600)
-    /// How long they count while the issuer does not answer.
+    /// How long the fetched keys stay valid while the issuer does not answer.
     private static let keptTime: Duration = .seconds(86_400)
     private static let requestTime: TimeAmount = .seconds(10)
     private static let answerBytesMax: Int = 1 << 20
     private static let keysMax: Int = 100
-    /// Anybody may send a code, so only this many wait for the issuer at once.
+    /// The most exchanges of authorization codes that may wait for the issuer at once. Anybody may send a code, so
+    /// there must be a limit.
     private static let exchangesMax: Int = 16
 
     private static let http: HostClients = {
@@ -45,7 +46,8 @@ actor OpenIDKeys {
     private var failure: String?
     private var fetching: Task<Void, Never>?
 
-    /// Entra demands that header of a single-page application, and refuses it from all others.
+    /// Whether the exchange of a code sends an Origin header. Microsoft Entra demands that header from a single-page
+    /// application, and refuses it from all others.
     private var sendsOrigin: Bool
     private var lastRefusal: ContinuousClock.Instant?
 
@@ -55,9 +57,9 @@ actor OpenIDKeys {
         sendsOrigin = issuer.hasPrefix("https://login.microsoftonline.com/")
     }
 
-    /// The keys that count now.
+    /// Returns the keys that are valid now, and fetches them if necessary.
     ///
-    /// - Parameter isLacking: none of those from before has signed the token, so the issuer may have a new one.
+    /// - Parameter isLacking: none of the known keys has signed the token, so the issuer may have a new key.
     func current(isLacking: Bool) async throws(OpenIDRefusal) -> [OpenIDKey] {
         func isOlder(_ moment: ContinuousClock.Instant?, than time: Duration) -> Bool {
             moment.map { .now - $0 >= time } ?? true
@@ -81,7 +83,7 @@ actor OpenIDKeys {
         return flow
     }
 
-    /// The ID token that the issuer gives for a form with a code.
+    /// Exchanges the authorization code in `form` for the issuer's ID token.
     func token(for form: [String: String], isRepeated: Bool = false) async throws -> String {
         let address: String = try await codeFlow().tokenAddress
         guard exchanges < Self.exchangesMax else {
@@ -179,7 +181,8 @@ actor OpenIDKeys {
         return object
     }
 
-    /// The deadline of this kind of request covers the body, too.
+    /// Sends a GET, or a POST of `form`. The request uses a delegate, so that its deadline also covers the answer's
+    /// body.
     private static func send(_ url: String, form: [String: String]? = nil, origin: String? = nil) async throws
         -> HTTPClient.Response
     {

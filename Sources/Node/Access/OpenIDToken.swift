@@ -2,7 +2,8 @@ internal import Connectors
 internal import Coordination
 internal import Foundation
 
-/// A signed JSON Web Token (RFC 7519). What it says counts only once a key of its issuer has verified it.
+/// A signed JSON Web Token (RFC 7519), with which a user of an identity provider logs in. Its claims count only after a
+/// key of its issuer has verified the signature.
 struct OpenIDToken {
     /// How far a provider's clock may be ahead, in seconds.
     private static let leeway: Double = 60
@@ -41,7 +42,7 @@ struct OpenIDToken {
         OpenIDRefusal(reason: "the token's algorithm is none of \(known.map(\.name).sorted().joined(separator: ", "))")
     }
 
-    /// nil if the bytes are no JSON object.
+    /// Parses a JSON object. Returns nil if the bytes are not one.
     static func object(_ bytes: [UInt8]) -> [String: Any]? {
         do {
             return try JSONSerialization.jsonObject(with: Data(bytes)) as? [String: Any]
@@ -50,7 +51,8 @@ struct OpenIDToken {
         }
     }
 
-    /// The providers that the token says it is from, and for: one of OpenID Connect, or some with keys of their own.
+    /// Returns the providers that match the token's issuer and audience: OpenID Connect providers, or else applications
+    /// that sign with their own keys.
     func providers(among providers: [IdentityProvider]) throws(OpenIDRefusal) -> [IdentityProvider] {
         // Google may leave the scheme out.
         let named: String? = (claims["iss"] as? String).map { $0 == "accounts.google.com" ? "https://" + $0 : $0 }
@@ -86,7 +88,8 @@ struct OpenIDToken {
             throw OpenIDRefusal(
                 reason: "the token names no user in its claim \(provider.userClaim), which must be a text")
         }
-        // With many providers, people may enter any address.
+        // Many providers let people enter any email address, so an unverified address must not identify a user or a
+        // role.
         let isVerified: Any? = claims["email_verified"]
         if [provider.userClaim, provider.rolesClaim].contains("email"),
             isVerified as? Bool == false || isVerified as? String == "false"

@@ -5,6 +5,9 @@ internal import Foundation
 internal import Logging
 internal import Synchronization
 
+// Checks the bearer tokens of identity providers for the `Gate`, and finds the user and the roles that a token names.
+// Verified tokens are cached for a short time, so that not every request costs a signature check.
+
 /// Who a token of an identity provider stands for.
 struct OpenIDIdentity: Sendable {
     var provider: String
@@ -17,7 +20,7 @@ struct OpenIDIdentity: Sendable {
     var claims: String
 }
 
-/// Why a token does not count. The reason repeats nothing of the token, and clients may see it.
+/// The reason why a token is refused. It repeats nothing of the token, so clients may see it.
 struct OpenIDRefusal: Error {
     var reason: String
 }
@@ -51,7 +54,8 @@ final class OpenIDVerifier: Sendable {
         self.secrets = secrets
     }
 
-    /// Only the issuers of `providers` are ever asked. A provider that is dropped or changed stops counting at once.
+    /// Verifies a token, and returns who it stands for. Only the issuers of `providers` are ever contacted. The tokens
+    /// of a provider that is dropped or changed stop being accepted at once.
     func verify(_ text: String, providers: [IdentityProvider]) async throws(OpenIDRefusal) -> OpenIDIdentity {
         let now: Double = Date().timeIntervalSince1970
         if let known: Verified = state.withLock({ $0.verified[text] }), now < known.until,

@@ -1,7 +1,8 @@
 /// Checks passwords one at a time, and makes a client wait after wrong ones. So a client that guesses gains nothing by
 /// parallel attempts.
 ///
-/// Failures count for a name from one address, and for the address. So nobody can lock out a user elsewhere.
+/// Failures are counted for each pair of address and user name, and for each address. So nobody can lock out a user who
+/// logs in from another address.
 actor PasswordCheck {
     private struct Failures {
         var count: Int = 0
@@ -13,7 +14,7 @@ actor PasswordCheck {
     /// An attempt that would wait longer is refused.
     private static let timeout: Duration = .seconds(10)
     private static let memory: Duration = .seconds(300)
-    /// How many failures of one address cost nothing to its other users.
+    /// How many failures an address may have before all users at that address are delayed.
     private static let freeFailures: Int = 20
     private static let entriesMax: Int = 10_000
 
@@ -32,7 +33,7 @@ actor PasswordCheck {
             }
             try await sleep(until: end)
         }
-        // The delay includes the check, whose time would tell of the verifier.
+        // The delay begins before the check, because the check's duration would reveal something about the verifier.
         let began: ContinuousClock.Instant = .now
         if isRight() {
             failures[ofUser] = nil

@@ -88,7 +88,8 @@ struct PostgresAuthenticator: Authenticator {
             lapse: lapse(of: credential, admission, connectingClient))
     }
 
-    /// A connection may outlive its certificate or the token in the node's file, but its log-in does not.
+    /// Returns a check that tells when the log-in has lapsed, because the certificate has expired or the admin token
+    /// was replaced.
     private func lapse(of credential: Credential, _ admission: Admission, _ connectingClient: ConnectingClient)
         -> @Sendable () -> SessionError?
     {
@@ -99,7 +100,8 @@ struct PostgresAuthenticator: Authenticator {
         let checked: Mutexed<Int64> = Mutexed(WallClock.microseconds)
         return { [gate] in
             guard WallClock.microseconds - checked.with({ $0 }) > Gate.adminTokenTime else { return nil }
-            // A refusal must come again, because a quick attempt at a statement leaves its errors to the usual way.
+            // A refusal leaves `checked` alone, so that it repeats: a statement's fast path drops its errors, and the
+            // ordinary path must find them again.
             guard gate.isAdminToken(secret) else { return Self.refusal("the token in the node's file was replaced") }
             checked.with { $0 = WallClock.microseconds }
             return nil

@@ -6,6 +6,9 @@ internal import Dataflow
 internal import Foundation
 internal import Log
 
+// Lists the files, environment variables and topics that hold the node's own data and secrets. `ProtectedLocations`
+// keeps sources and sinks away from them, so that SQL cannot read or overwrite them.
+
 extension ProtectedLocations {
     /// Variables that name a file with the node's own log-in to another service.
     private static let fileVariables: [String] = [
@@ -23,7 +26,7 @@ extension ProtectedLocations {
             settings.clusterFlags.secretFile, settings.clusterFlags.tlsKey, home.map { $0 + "/.aws" },
             configurations.map { $0 + "/dataprism/logins" },
         ]
-        // A hard link has no folder above it that gives it away.
+        // These files are also listed singly, because a hard link to a file does not lie in the protected folder.
         places.append(settings.data + "/admin.token")
         places += ["log.sqlite", "log.sqlite-wal"].map { name in settings.log.directory.map { "\($0)/\(name)" } }
         places += Self.fileVariables.map { environment[$0] }

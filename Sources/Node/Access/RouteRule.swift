@@ -4,13 +4,13 @@ internal import Coordination
 /// rule.
 enum RouteRule: String, Sendable {
     case nobody = "nothing"
-    /// The route asks for the rights on the relations that it touches.
+    /// Any log-in will do. The route itself checks the rights on the relations that it touches.
     case logIn = "a log-in"
     case monitor = "the role monitor"
     case operate = "the role operator"
     case admin = "the role admin"
 
-    /// By path. A route that is missing here is refused to everybody.
+    /// The rule of each route, by path. A route that is missing here is refused to everybody.
     static let all: [String: RouteRule] = others.merging(AdminRoutes.all.map { ($0.path, $0.rule) }) { $1 }
 
     private static let others: [String: RouteRule] = [

@@ -5,7 +5,8 @@ internal import Coordination
 internal import Foundation
 internal import Log
 
-/// Reads all of one backup, and checks that a node would start on it. A restore does the same, and keeps what it reads.
+/// Reads one whole backup, and checks that a node would start on it. `verify --backup` only checks; a restore also
+/// writes the data to a ``NewLog``.
 struct BackupReader {
     struct Outcome {
         var records: Int64
@@ -23,7 +24,7 @@ struct BackupReader {
         }
     }
 
-    /// Checks the backup of an embedded log. With a directory, it makes that log there.
+    /// Checks the backup of an embedded log. With a `target`, it also restores the log into that directory.
     func read(into target: (directory: String, mark: CopyMarker)? = nil) async throws -> Outcome {
         guard let head = backup.chunks.first else { throw CommandFailure("backup \(backup.number) has no log") }
         let cut = try LogImage(head: try await store.read(head))
@@ -35,7 +36,7 @@ struct BackupReader {
         var files = SnapshotFiles(in: [store.state], to: copy?.snapshots)
         while try await !files.read(check) {}
         var findings = files.findings(check)
-        // Snapshots that were not whole when it was made are not part of it.
+        // Snapshots that were incomplete when the backup was made are not part of the backup.
         findings.damages += backup.snapshots.keys.sorted().filter { name in
             files.whole[name] == nil && findings.damages.isEmpty
         }.prefix(1).map { "\(store.address)/state/\($0) is missing" }
@@ -51,7 +52,8 @@ struct BackupReader {
     }
 }
 
-/// A log and the snapshots beside it, while they are made. If it is not published, its folder is left empty.
+/// An embedded log and its snapshots while a restore or a bootstrap creates them. Unless the log is published, its
+/// folder is left empty.
 final class NewLog {
     let log: LogCopy
     let snapshots: SnapshotStore
@@ -71,7 +73,8 @@ final class NewLog {
         }
     }
 
-    /// `body` makes an embedded log in a directory. For a log in Kafka, that is a passing one.
+    /// Calls `body` to create an embedded log in a directory. If the new log is to be in Kafka, that directory is
+    /// temporary, and its log is then copied to Kafka.
     static func make<Value>(_ settings: NodeSettings, as kind: CopyMarker.Kind, _ body: (String) async throws -> Value)
         async throws -> Value
     {

@@ -55,7 +55,8 @@ struct BackupReport {
         for part in Self.parts(of: held) { add(part.key, .array(part.names.map { JSON($0) }), part.line) }
     }
 
-    /// What stays off in a restored log: for each kind, its key in JSON, the names, and a line for people.
+    /// Lists the sinks, sources and log-ins that stay off in a restored log. Each of the three kinds has its key in
+    /// JSON, its names, and a line for people.
     private static func parts(of held: LogHome.Held?) -> [(key: String, names: [String], line: String)] {
         guard let held else { return [] }
         let sinks: [String] = held.sinks.values.sorted()

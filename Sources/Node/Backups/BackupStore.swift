@@ -3,11 +3,14 @@ internal import Commands
 internal import Foundation
 internal import Log
 
+// How backups are stored. A `Backup` is the manifest that lists the files of one backup, and a `BackupStore` reads and
+// writes all backups of one log in a folder or a bucket.
+
 /// One backup: the files that make a log and its snapshots at one moment. This is a stored format.
 struct Backup: Codable {
     /// A file with a ``LogChunk``.
     struct Chunk: Codable {
-        /// nil for the log's head.
+        /// The part of the log that the chunk holds. It is nil for the log's head, and for records from Kafka.
         var span: LogSpan?
         var hash: String
         var bytes: Int
@@ -18,12 +21,12 @@ struct Backup: Codable {
     /// The version of the format. It is 2 if the backup has ``topics``, whose files an earlier release would delete.
     var format = 1
     var number: Int
-    /// Microseconds since 1970.
+    /// When the backup was made, in microseconds since 1970.
     var time: Int64
     /// The log's identity, and its last epoch.
     var log: String
     var epoch: Epoch
-    /// The head comes first. Empty for a log in Kafka.
+    /// The chunks of an embedded log, with the head first. The list is empty for a log in Kafka.
     var chunks: [Chunk] = []
     /// The sizes of the snapshots' files, by name.
     var snapshots: [String: Int]
@@ -128,7 +131,7 @@ struct BackupStore {
         let later = CommandFailure("\(name) is of a later release; use that release")
         let backup: Backup
         do { backup = try JSONDecoder().decode(Backup.self, from: Data(text)) } catch { throw later }
-        // Names become paths.
+        // The names become paths, so none may contain a slash.
         let names = backup.allChunks.map(\.file) + backup.snapshots.keys + (backup.export?.files ?? [])
         guard backup.format == (backup.topics == nil ? 1 : 2),
             !names.contains(where: { $0.utf8.contains(UInt8(ascii: "/")) })
@@ -136,7 +139,7 @@ struct BackupStore {
         return backup
     }
 
-    /// Whether one of the newest backups has records. One that is damaged has none to restore.
+    /// Whether one of the newest `count` backups has records. A damaged backup does not count.
     func hasRecords(inLast count: Int) async throws -> Bool {
         for number in try await numbers().suffix(count).reversed() {
             let bytes: [UInt8] = try await top.bytes(of: file(number))
@@ -160,7 +163,7 @@ struct BackupStore {
         return stored
     }
 
-    /// - Throws: if it is missing, or not as it was written.
+    /// Reads a chunk, and throws if its file is missing or damaged.
     func read(_ stored: Backup.Chunk) async throws -> LogChunk {
         let chunk = LogChunk(bytes: stored.bytes == 0 ? [] : try await records.bytes(of: stored.file))
         do throws(LogError) {
@@ -172,7 +175,8 @@ struct BackupStore {
         return chunk
     }
 
-    /// Deletes all but the newest backups, and all files that these do not need. Returns the numbers that are gone.
+    /// Deletes all but the newest `count` backups, and all files that the remaining backups do not need. Returns the
+    /// numbers of the deleted backups.
     func keep(_ count: Int) async throws -> [Int] {
         let numbers = try await numbers()
         var needed: Set<String> = []

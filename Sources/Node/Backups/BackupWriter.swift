@@ -22,12 +22,12 @@ struct BackupWriter {
 
     let store: BackupStore
     let settings: NodeSettings
-    /// Copies everything again, which also mends damaged files that earlier backups share with it.
+    /// Whether to copy everything again. That also repairs damaged files that earlier backups share with the new one.
     let isFull: Bool
-    /// Whether the backup of a log in Kafka has its records too, even if the place has none so far.
+    /// Whether the backup of a log in Kafka includes the records, even if the earlier backups have none.
     let wantsRecords: Bool
 
-    /// - Parameter count: how many backups stay. nil for all.
+    /// Makes the backup, and then deletes all but the newest `count` backups. With nil, all backups stay.
     func write(keeping count: Int?) async throws -> Outcome {
         guard !settings.log.isMissing else {
             throw ConfigurationFailure("log: no log found in \(settings.log.place); name it with --data or --log")
@@ -40,7 +40,8 @@ struct BackupWriter {
         if let directory = settings.log.directory {
             outcome = try await write(try LogSource(directory: directory), before)
         } else {
-            // A place that has records keeps getting them, so that its last ones are never deleted.
+            // Once a store has backups with records, new backups include records too, so that pruning never deletes the
+            // last ones.
             let hadRecords: Bool = try await store.hasRecords(inLast: count == nil ? 1 : Int.max)
             let log = try await settings.log.open()
             outcome = try await write(log, before, hasRecords: wantsRecords || hadRecords)
@@ -158,7 +159,7 @@ struct BackupWriter {
         throw LogCapture.tooSlow
     }
 
-    /// Copies what `topics` lack of these bounds.
+    /// Copies the records within `bounds` that `topics` does not list yet, and updates `topics`.
     private func copy(
         _ bounds: [TopicPartition: PartitionBounds], of log: any StoredLog, into topics: inout [String: Backup.Topic]
     ) async throws {
@@ -168,11 +169,11 @@ struct BackupWriter {
             for (number, end) in ends.enumerated() {
                 let partition = TopicPartition(name, number)
                 let earliest: Int64 = bounds[partition]?.earliest ?? 0
-                // Records that were deleted may have been erased, so no file with some of them stays.
+                // Deleted records may have been erased on purpose, so a file that holds any of them is not kept.
                 var kept: [Backup.Topic.File] = (former.dropFirst(number).first ?? []).filter {
                     $0.offsets.lowerBound >= earliest && $0.offsets.upperBound <= end
                 }
-                // Otherwise each backup would add a small file.
+                // A small last file is written anew with the new records. Otherwise each backup would add a small file.
                 if let last = kept.last, last.offsets.upperBound < end, last.chunk.bytes < 64 << 10 {
                     kept.removeLast()
                 }
@@ -219,7 +220,7 @@ struct BackupWriter {
     static let remedy =
         "If the snapshots are elsewhere, name the place with --snapshots. If they are damaged and nodes still run, `dataprism verify --snapshot EPOCH` makes the nodes write a whole snapshot"
 
-    /// A backup counts once it is listed. So all its files must be there before.
+    /// Checks that all files of the backup are stored, and then writes its manifest, which makes the backup count.
     private func finish(_ backup: Backup) async throws {
         let sizes = try await store.records.sizes().merging(try await store.state.sizes()) { $1 }
         let needed = backup.allChunks.map { ($0.file, $0.bytes) } + backup.snapshots.map { ($0.key, $0.value) }

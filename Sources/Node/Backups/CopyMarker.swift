@@ -20,12 +20,13 @@ struct CopyMarker {
     private static let name = "copy"
 
     let kind: Kind
-    /// No two marks have the same.
+    /// A random text that tells this marker from all others.
     let token: String
 
     init(_ kind: Kind) { (self.kind, token) = (kind, String(UInt64.random(in: .min ... .max), radix: 36)) }
 
-    /// nil if the log has none. A mark of a later release counts as a drill, which harms nothing.
+    /// Reads the marker of a log. Returns nil if the log has none. An unknown kind, from a later release, counts as a
+    /// test restore (`drill`), which harms nothing.
     init?(in directory: String) {
         guard let data = FileManager.default.contents(atPath: "\(directory)/\(Self.name)") else { return nil }
         let words = String(decoding: data, as: UTF8.self).split(whereSeparator: \.isWhitespace).map(String.init)

@@ -9,7 +9,7 @@ internal import Log
 struct LogCapture {
     let cut: LogImage
     let check: StartCheck
-    /// The spans that the moment needs, in order.
+    /// The spans of records that make up the log at the captured moment, in order.
     let spans: [LogSpan]
 
     /// - Parameters:
@@ -47,7 +47,8 @@ struct LogCapture {
     }
 }
 
-/// Runs a command's work. What the log, the snapshots or the fold refuse becomes one line.
+/// Runs a command's work, and turns an error of the log, the snapshots or the coordination into a one-line
+/// ``CommandFailure``.
 func reporting<Value>(_ work: () async throws -> Value) async throws -> Value {
     do {
         return try await work()

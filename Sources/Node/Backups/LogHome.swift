@@ -26,16 +26,16 @@ struct LogHome: Codable, Equatable {
         /// Set if the log was copied, and not restored.
         var isCopy: Bool?
 
-        /// All that `backup resume` can name.
+        /// All names that `backup resume` accepts.
         var names: [String] {
             Set(sinks.values).union((targets ?? [:]).values.joined()).union(sourceNames).sorted()
                 + (logIns?.names ?? [])
         }
         var sourceNames: [String] { Set(sources.values).union((captures ?? [:]).values.joined()).sorted() }
 
-        /// What a log of this kind holds when its first node starts. nil if that is nothing.
+        /// Returns what must stay stopped when the first node starts on a copy of this kind, or nil if nothing must.
         ///
-        /// - Parameter earlier: what the original had still held.
+        /// - Parameter earlier: what was still stopped in the original log.
         static func of(_ check: StartCheck, as kind: CopyMarker.Kind, after earlier: Held? = nil) -> Held? {
             var held: Held = earlier ?? Held(epoch: check.epoch, sinks: [:], sources: [:])
             guard kind != .moved else { return earlier }
@@ -52,7 +52,8 @@ struct LogHome: Codable, Equatable {
             return held.names.isEmpty ? nil : held
         }
 
-        /// Follows the renames and drops since. A dropped capture or target stays, because it is still the original's.
+        /// Applies the renames and drops that have happened since the restore. A dropped capture or target stays held,
+        /// because it still belongs to the original log.
         mutating func refresh(from now: StartCheck) {
             sinks = now.sinks.filter { sinks[$0.key] != nil }
             sources = now.sources.filter { sources[$0.key] != nil }
@@ -62,11 +63,12 @@ struct LogHome: Codable, Equatable {
         }
     }
 
-    /// ``EmbeddedLog/original(in:)`` of the log that wrote this.
+    /// The value of ``EmbeddedLog/original(in:)`` for the log that wrote this record. A copy has another value.
     var original = ""
     /// The token of the last ``CopyMarker`` that was acted on.
     var mark: String?
-    /// What follows the identity in the name of the folder below `--snapshots`. Each copy has its own.
+    /// The suffix behind the log's identity in the name of its folder below `--snapshots`. Each copy has its own
+    /// suffix.
     var ending = ""
     /// The values of `ending` of the logs that this log was copied from, the latest first. They are kept until those
     /// logs' snapshots are taken over.
@@ -79,15 +81,16 @@ struct LogHome: Codable, Equatable {
     var held: Held?
     /// The place to which the log has moved. Once this is set, its nodes stop, and no node starts here any more.
     var movedTo: String?
-    /// Kafka has no locks that would show a node. So a command sets this, and any node that runs removes it.
+    /// Asks whether any node runs, because Kafka has no locks that would show that. A command sets this flag, and any
+    /// running node removes it.
     var asksForNodes: Bool?
 
-    /// How often the nodes of a log in Kafka read it.
+    /// How often the nodes of a log in Kafka read this record.
     static let interval: Duration = .seconds(2)
 
     static let partition = TopicPartition(NodeRuntime.reservedPrefix + "home", 0)
 
-    /// nil if the log has no such record.
+    /// Reads the newest value. Returns nil if the log has none.
     static func read(_ log: any EventLog) async throws -> LogHome? {
         guard try await log.topics().contains(where: { $0.name == partition.topic }) else { return nil }
         return try await last(in: log)
@@ -122,10 +125,10 @@ struct LogHome: Codable, Equatable {
             [PartitionAppend(partition: Self.partition, records: records, neededFrom: .max)], idempotency: nil)
     }
 
-    /// Whether the log in this directory wrote it, and not one that this is a copy of.
+    /// Whether the log in `directory` wrote this record itself, and has not inherited it as a copy of another log.
     ///
-    /// No copy keeps the time at which a file was made, while another mount may give the file another number. So that time
-    /// decides, unless a file system or a process cannot tell it.
+    /// The creation time of the log's file decides, because no copy keeps it, while another mount may change the file's
+    /// inode number. The number decides only if the creation time is unknown.
     func isOf(_ directory: String) -> Bool {
         let known: [Substring] = original.split(separator: "-")
         let found: [Substring] = EmbeddedLog.original(in: directory).split(separator: "-")
@@ -135,7 +138,8 @@ struct LogHome: Codable, Equatable {
         return known[1] == found[1]
     }
 
-    /// The places in which the snapshots of a log may be. A copy on which no node has started must have its own.
+    /// Returns the places in which the snapshots of a log may be. A copy on which no node has started yet does not use
+    /// the places that its original has noted.
     ///
     /// - Parameter given: what `--snapshots` says.
     static func stores(
@@ -145,7 +149,8 @@ struct LogHome: Codable, Equatable {
         if let given, given != NodeSettings.noSnapshots {
             addresses += ([home?.ending ?? ""] + (home?.inherited ?? [])).map { "\(given)/\(identity)\($0)" }
         } else if let home, location.directory.map(home.isOf) != false {
-            // A start may need none of them. If it does, the check of the start fails.
+            // A place that cannot be read only causes a warning, because a start may not need it. Otherwise the check
+            // of the start fails.
             return try addresses.map { try SnapshotStore.at($0, scratch) }
                 + home.places.compactMap { place in
                     do {
@@ -176,7 +181,8 @@ struct LogHome: Codable, Equatable {
         held = rest.names.isEmpty ? nil : rest
     }
 
-    /// What the nodes of the log at `location` leave stopped, and what they say.
+    /// Returns the sinks and sources that the nodes of the log at `location` must leave stopped, with the message for
+    /// each.
     func holds(_ location: LogLocation) -> Holds {
         var holds = Holds()
         if isDrill {

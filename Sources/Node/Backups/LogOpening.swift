@@ -8,20 +8,20 @@ internal import Logging
 
 /// Opens a log for a node, and finds out whether it is a copy.
 ///
-/// A copy gets a folder of its own below `--snapshots`, and takes its snapshots there. So it never writes or deletes a
-/// file of its original, which may still run. Nor does the original delete any of the copy's.
+/// A copy gets its own folder below `--snapshots`, and copies its snapshots there. So the copy never writes or deletes
+/// a file of the original log, which may still run. Nor does the original delete a file of the copy.
 struct LogOpening {
     let log: any StoredLog
     private(set) var home = LogHome()
     private let settings: NodeSettings
     private let logger: Logger
-    /// Empty unless `--snapshots` names a place.
+    /// The log's identity. It is empty unless `--snapshots` names a place.
     private var identity = ""
     /// Whether no other process uses the log, as far as that can be known.
     private let isAlone: Bool
 
     private static let placesMax = 4
-    /// So long a node waits for another one that opens the log, before it says so.
+    /// How long a node waits for another node that opens the log, before it logs a warning.
     private static let timeout = Duration.seconds(5)
 
     enum Purpose {
@@ -85,11 +85,12 @@ struct LogOpening {
         withExtendedLifetime(scratch) {}
     }
 
-    /// Nodes open an embedded log one after the other. The lock ends when the descriptor is closed.
+    /// Takes the lock by which nodes open an embedded log one after the other. The lock ends when the returned
+    /// descriptor is closed.
     private static func takeLock(_ directory: String?, _ logger: Logger) async throws -> Int32? {
         guard let directory else { return nil }
         try EmbeddedLog.makeDirectory(directory)
-        // If it cannot be opened, the log says why.
+        // If the directory cannot be opened, opening the log will report the reason.
         let descriptor = open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
         guard descriptor >= 0 else { return nil }
         var told = ContinuousClock.now
@@ -102,7 +103,7 @@ struct LogOpening {
         return descriptor
     }
 
-    /// The place that `--snapshots` names. A drill does not go near it.
+    /// The place that `--snapshots` names. It is nil for a test restore, which must not touch that place.
     private var given: String? {
         settings.snapshots.flatMap { $0 == NodeSettings.noSnapshots || home.isDrill ? nil : SnapshotStore.absolute($0) }
     }
@@ -113,7 +114,8 @@ struct LogOpening {
         try StartCheck(try await LogOutline(of: log, reading: StartCheck.topics), connectors: .shared)
     }
 
-    /// - Parameter known: nil for a command.
+    /// Reads ``home``, finds out whether the log is a new copy, and if so sets the copy up. `known` is nil for a
+    /// command that runs no node.
     private mutating func settle(_ known: KnownLog?) async throws {
         // A log in Kafka became a copy when it arrived.
         guard let directory = settings.log.directory else {
@@ -177,7 +179,8 @@ struct LogOpening {
         logger.warning("backups may need --snapshots until the next start", metadata: ["reason": "\(error)"])
     }
 
-    /// A clone of a whole disk looks like its original. But the original's later snapshots show that it has gone on.
+    /// Whether the snapshots are newer than the log. That reveals a clone of a whole disk, which otherwise looks like
+    /// its original.
     private func isBehindItsSnapshots(_ scratch: ScratchFolder) async throws -> Bool {
         guard let place else { return false }
         let names: Set<String>
@@ -207,8 +210,8 @@ struct LogOpening {
             metadata: ["own": "\(place)", "original": "\(before)"])
     }
 
-    /// Brings the snapshots that the log keeps from beside it, or from its original's folder. What fails is tried again
-    /// at the next start. The files beside the log go once it keeps none of them.
+    /// Copies the log's snapshots to `place`, from the folder beside the log or from the original's folder. After a
+    /// failure, the next start tries again. The files beside the log are deleted once the log lists none of them.
     private mutating func takeOverSnapshots(to place: String, _ scratch: ScratchFolder) async {
         do {
             let beside = SnapshotStore(folder: "\(settings.log.place)/\(NodeSettings.snapshotsName)")
@@ -229,7 +232,7 @@ struct LogOpening {
         }
     }
 
-    /// Where the node keeps its snapshots. nil for nowhere.
+    /// Returns where and how the node keeps its snapshots, or nil if it keeps none.
     func snapshots() throws -> SnapshotSettings? {
         guard settings.snapshots != NodeSettings.noSnapshots else { return nil }
         let interval = home.isDrill ? nil : settings.snapshotInterval.map { Duration.seconds($0) }

@@ -4,7 +4,8 @@ internal import Connectors
 internal import Coordination
 internal import Log
 
-/// Creates a new log in Kafka, and fills it with the records of another log or of a backup.
+/// Creates a new log in Kafka, and fills it with the records of another log or of a backup. `dataprism log move` and
+/// restores to Kafka use it.
 struct LogTransfer {
     /// The settings that the new log's nodes will have.
     private let settings: NodeSettings
@@ -20,13 +21,15 @@ struct LogTransfer {
         self.settings = settings
     }
 
-    /// Fills the new log with topics that have these ends.
+    /// Fills the new log. `ends` has the end offset of each partition of each topic, and `fill` supplies a partition's
+    /// records.
     func run(
         _ kind: CopyMarker.Kind, identity: String, ends: [String: [Int64]], snapshots: [SnapshotStore],
         fill: @escaping (TopicPartition, (RecordBundle) async throws -> Void) async throws -> Void,
         last: () async throws -> Void = {}
     ) async throws {
-        // A log opens far fewer than a thousand writers a second. So these epochs are above all of the original, also if that goes on.
+        // A log opens far fewer than a thousand writers a second. So writers' epochs that begin at the time in
+        // milliseconds are above all epochs of the original log, even if that log stays in use.
         let arrival = try await LogArrival(
             at: settings.log, identity: identity, firstEpoch: WallClock.microseconds / 1000)
         var told: ContinuousClock.Instant = .now
@@ -78,12 +81,13 @@ struct LogTransfer {
 }
 
 extension StoredLog {
-    /// All partitions at a moment from which a node can start, while nodes go on. It leaves out the topics of other systems.
+    /// Returns the bounds of all partitions at one moment from which a node can start. Nodes may run meanwhile. The
+    /// topics of other systems are left out.
     func moment(after earlier: StartCheck? = nil) async throws -> (
         bounds: [TopicPartition: PartitionBounds], check: StartCheck
     ) {
         for _ in 0..<LogSource.roundsMax {
-            // Each of these may only name what the later ones have.
+            // The topics are read in order, so that each refers only to records that the later reads include.
             let outline = try await LogOutline(of: self, reading: StartCheck.topics)
             guard let control: TopicPartition = outline.bounds.keys.first(where: { StartCheck.topics[0]($0.topic) })
             else {

@@ -2,14 +2,15 @@ internal import Actors
 internal import Coordination
 internal import Log
 
-/// Finds the files of the snapshots that a log keeps, and reads each one completely. If there is a target, it also
-/// copies them there.
+/// Finds the files of the snapshots that a log lists, and reads each file completely to check it. With a target, the
+/// files are also copied there. Backups, restores and `verify` use this type.
 ///
-/// Nodes may delete files meanwhile. So it is given the log's list again and again, and reads only what is new.
+/// Running nodes may delete files meanwhile. So the caller passes the log's current list in several rounds, and each
+/// round reads only the new files.
 struct SnapshotFiles {
-    /// What is known of a start on the log and these files.
+    /// What would happen if a node started on the log and these files.
     struct Findings {
-        /// The snapshot that it begins with. nil if it replays the log.
+        /// The epoch of the snapshot that the node would restore, or nil if it would replay the log.
         var epoch: Epoch?
         /// Why no node would start.
         var failure: String?
@@ -22,9 +23,9 @@ struct SnapshotFiles {
 
     private let places: [SnapshotStore]
     private let target: SnapshotStore?
-    /// The sizes of the files that are known to be whole. With a target, they are there.
+    /// The sizes of the files that are known to be intact, by name. If there is a target, the target has these files.
     private(set) var whole: [String: Int]
-    /// How much was read.
+    /// How many bytes were read.
     private(set) var bytes = 0
     private var contents: [Epoch: Result<String, CoordinationError>] = [:]
     /// What is wrong with snapshots, by epoch.
@@ -36,7 +37,8 @@ struct SnapshotFiles {
         (self.places, self.target, self.whole) = (places, target, whole)
     }
 
-    /// Reads the files of the log's snapshots. Returns false if some fail that a newer list may no longer have.
+    /// Reads the files of the log's snapshots. Returns false if a snapshot has newly failed: nodes may have deleted it,
+    /// so the caller should try again with a newer list.
     ///
     /// - Throws: if the target cannot take a file.
     mutating func read(_ check: StartCheck) async throws -> Bool {

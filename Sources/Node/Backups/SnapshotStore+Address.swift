@@ -3,8 +3,11 @@ internal import Commands
 internal import Connectors
 internal import Foundation
 
+// Turns an address that a user has given, a folder or `s3://BUCKET/PREFIX`, into a `SnapshotStore`. So commands treat
+// folders and buckets alike.
+
 extension SnapshotStore {
-    /// The files in a folder, or under `s3://BUCKET/PREFIX`. Those of a bucket pass through `scratch`.
+    /// Returns the store at `address`. The files of a bucket pass through the folder `scratch`.
     static func at(_ address: String, _ scratch: ScratchFolder) throws -> SnapshotStore {
         guard address.contains("://") else { return SnapshotStore(folder: address) }
         let location = try ConfigurationFailure.of {
@@ -13,7 +16,8 @@ extension SnapshotStore {
         return SnapshotStore(folder: scratch.path, bucket: S3Bucket(location))
     }
 
-    /// A place as every process of this machine finds it.
+    /// Makes a folder's path absolute, so that every process of this machine finds it. A bucket's address stays as it
+    /// is.
     static func absolute(_ address: String) -> String {
         address.contains("://") ? address : URL(fileURLWithPath: address).standardizedFileURL.path
     }

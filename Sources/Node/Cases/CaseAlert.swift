@@ -19,7 +19,7 @@ struct CaseAlert {
 
     private struct Row {
         let state: AlertStep.State
-        /// Its labels and annotations.
+        /// The row's labels and annotations.
         let texts: [String?]
     }
 
@@ -29,7 +29,7 @@ struct CaseAlert {
 
     init(_ plan: Plan) { self.plan = plan }
 
-    /// The alerts on which these relations depend, each behind those that it reads.
+    /// Returns the alerts on which these relations depend. Each alert comes after the alerts that it reads.
     static func plans(behind ids: [RelationID], in catalog: Catalog) throws -> [Plan] {
         var (plans, seen): ([Plan], Set<RelationID>) = ([], [])
         func visit(_ id: RelationID) throws {
@@ -55,7 +55,7 @@ struct CaseAlert {
         return plans
     }
 
-    /// The records that bring its table up to date with the rows of its query.
+    /// Returns the records that bring the alert's table up to date with `findings`, the rows of the alert's query.
     mutating func records(for findings: [[String?]], now: Int64) throws -> RecordSet {
         guard findings.count <= AlertStep.firingsMax else {
             throw CommandFailure("it would fire more than \(AlertStep.firingsMax) times at once; give it fewer labels")

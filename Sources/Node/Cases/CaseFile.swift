@@ -2,7 +2,8 @@ internal import Commands
 internal import Dataflow
 internal import Foundation
 
-/// A file of test cases, as docs/testing.md describes it. Names and values are still text.
+/// The parsed form of a `.test` file, which holds a pipeline's test cases for `dataprism test` (see docs/testing.md).
+/// Names and values are still text; ``CasePlan`` checks them against the pipeline.
 struct CaseFile {
     /// A table between bars. Cells are nil for `NULL`, and missing if they are empty.
     struct Table {
@@ -35,7 +36,7 @@ struct CaseFile {
     static let ending: String = "test"
 
     let path: String
-    /// What its line `pipeline` names.
+    /// The path that the file's `pipeline` line names.
     private var named: String?
     private(set) var cases: [Case] = []
     /// The steps before the first case. Each case begins with them.
@@ -68,7 +69,8 @@ struct CaseFile {
         for index in cases.indices { cases[index].steps.insert(contentsOf: common, at: 0) }
     }
 
-    /// The project that it is in, or else the SQL file beside it.
+    /// The path of the pipeline under test: the one that the file names, or else the project around the file, or else
+    /// the SQL file beside it.
     var pipeline: String {
         if let named { return named }
         let beside: String = (path as NSString).deletingPathExtension + ".sql"
@@ -96,7 +98,7 @@ struct CaseFile {
         ConfigurationFailure("\(path):\(line): \(message)")
     }
 
-    /// A path in the file begins at the file's folder.
+    /// Resolves a path in the test file against that file's folder.
     private func resolved(_ name: String) -> String {
         name.hasPrefix("/")
             ? name : ((path as NSString).deletingLastPathComponent as NSString).appendingPathComponent(name)
@@ -156,7 +158,7 @@ struct CaseFile {
         guard isRow else {
             return steps[last].records.append(line.hasPrefix(">") ? String(line.dropFirst().trimmingPrefix(" ")) : line)
         }
-        // The line below the names, as in Markdown.
+        // The separator line below the column names, as in Markdown, is skipped.
         if line.contains("--"), line.allSatisfy("|-+: ".contains) { return }
         guard let cells: [(text: String, isQuoted: Bool)] = Self.cells(line) else {
             throw failure(number, "a quote is not closed, or text follows it; write a quote within quotes as ''")
@@ -176,7 +178,8 @@ struct CaseFile {
         steps[last].table.rows.append((number, values))
     }
 
-    /// nil if a quote is wrong. Within quotes, `''` is a quote, and `\n`, `\r` and `\\` are what they are in JSON.
+    /// Splits a table's line into cells. Returns nil if a quote is wrong. Within quotes, `''` is a quote, and `\n`,
+    /// `\r` and `\\` mean the same as in JSON.
     private static func cells(_ line: String) -> [(text: String, isQuoted: Bool)]? {
         var rest: Substring.UnicodeScalarView = line.unicodeScalars.dropFirst()
         var cells: [(text: String, isQuoted: Bool)] = []

@@ -43,13 +43,13 @@ struct CasePlan: Sendable {
 
     var expectations: [Expectation] { steps.compactMap { if case .expect(let one) = $0 { one } else { nil } } }
 
-    /// What its expectations and alerts read.
+    /// The relations that the case's expectations and alerts read.
     var scanned: Set<RelationID> { Set(expectations.flatMap(\.relations) + alerts.flatMap(\.relations)) }
 
-    /// The relations of a pipeline. Its other statements, such as the rules of a release, play no part.
+    /// Compiles a pipeline's relations into a catalog. Other statements, such as the rules of a release, are ignored.
     static func catalog(of source: PipelineSource) throws(ConfigurationFailure) -> Catalog {
         let text: PipelineText = try ConfigurationFailure.of { try PipelineText(source, forTests: true) }
-        // So that CI finds a wrong rule or grant without a node.
+        // A project is also checked as a whole, so that CI finds a wrong rule or grant without a node.
         if source.isProject { _ = try ConfigurationFailure.of { try Pipeline(text) } }
         var catalog: Catalog = .forFiles
         catalog.state.numbersIDs = true
@@ -82,7 +82,8 @@ struct CasePlan: Sendable {
         return catalog
     }
 
-    /// The generator's tables share a topic, and each takes its own kind of records.
+    /// Returns the topic of a table in a test. The generator's tables share a topic on a node, but here each gets its
+    /// own.
     static func topic(of table: TableSchema) -> String { table.format == .native ? table.id.rawValue : table.topic }
 
     init(_ one: CaseFile.Case, of file: CaseFile, _ catalog: Catalog) throws(ConfigurationFailure) {
@@ -226,7 +227,8 @@ struct CasePlan: Sendable {
         return (Expectation(line: line, subject: subject, query: plan, relations: relations), plan.columns)
     }
 
-    /// A value as it is compared. Zeros at the end of a number and blanks at the end of a `character` do not count.
+    /// Returns a value as the text that is compared, without trailing zeros of a `numeric` or trailing blanks of a
+    /// `character`.
     static func text(_ column: Column, _ row: Int) -> String? {
         guard !column.isNull(row) else { return nil }
         var text: String = TableText.text(column, row)

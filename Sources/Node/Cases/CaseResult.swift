@@ -69,7 +69,7 @@ struct CaseResult {
         return lines
     }
 
-    /// The order of rows for people: numbers by their values.
+    /// Orders rows for a report. Numbers are compared by value, and not as text.
     static func precedes(_ first: [String?], _ second: [String?]) -> Bool {
         first.lexicographicallyPrecedes(second) { a, b in
             let (x, y): (Double, Double) = (a.flatMap(Double.init) ?? .nan, b.flatMap(Double.init) ?? .nan)

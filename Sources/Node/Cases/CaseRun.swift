@@ -15,12 +15,12 @@ struct CaseRun {
         case restart = "with restarts"
     }
 
-    /// For each expectation, the rows in its columns.
+    /// The actual rows at each expectation, in the columns that the expectation names.
     private(set) var found: [[[String?]]] = []
     /// The dead letters of each relation whose dead letters the case does not look at: reason or code, and message.
     private(set) var unexpected: [(name: String, columns: [String], rows: [[String?]])] = []
 
-    /// `store` takes the snapshots of restarts.
+    /// Runs the case. `store` receives the snapshots of the restarts.
     init(_ plan: CasePlan, _ way: Mode, store: SnapshotStore) async throws {
         let workers: CaseWorkers = CaseWorkers(plan, workers: way == .restart ? 2 : 1)
         do {
@@ -69,7 +69,8 @@ struct CaseRun {
         await findUnexpected(plan, workers)
     }
 
-    /// A held view shows its last good epoch. Which one that is depends on where epochs end, so a case cannot expect its rows.
+    /// Throws if the expectation reads a view that is held at its last good epoch. Which epoch that is depends on the
+    /// mode, so a case cannot expect the view's rows.
     private static func refuseHeldRows(of expectation: CasePlan.Expectation, _ plan: CasePlan, _ workers: CaseWorkers)
         async throws
     {
@@ -101,7 +102,8 @@ struct CaseRun {
         return count == 0 ? [] : records.split(by: sets, into: count, placesFrom: nil)
     }
 
-    /// Alerts run before the clock moves and before each expectation, so that all ways show them the same rows.
+    /// Evaluates the alerts. That happens before the clock moves and before each expectation, so that the alerts see
+    /// the same rows in all modes.
     private static func run(_ alerts: inout [CaseAlert], on workers: CaseWorkers) async throws {
         for (place, plan) in alerts.map(\.plan).enumerated() {
             let records: RecordSet
@@ -149,7 +151,7 @@ struct CaseRun {
         }
     }
 
-    /// Runs `body` with a store in a new folder. That is in memory if the system has such a place.
+    /// Runs `body` with a snapshot store in a temporary folder, which is in memory if the system has `/dev/shm`.
     static func withStore<Value>(_ body: (SnapshotStore) async throws -> Value) async throws -> Value {
         for place in ["/dev/shm", FileManager.default.temporaryDirectory.path] {
             var name: [CChar] = Array("\(place)/dataprism-test-XXXXXX".utf8CString)
@@ -166,7 +168,8 @@ struct CaseRun {
 }
 
 extension CasePlan.Expectation {
-    /// The expectations of the pipeline that hold what this step looks at while they are violated.
+    /// Returns the pipeline's expectations (its data-quality rules) that, while violated, hold back the relations that
+    /// this step reads.
     func holders(in catalog: Catalog) -> [Relation] {
         catalog.state.expectations(holding: relations + (query?.inlined?.views ?? []))
     }

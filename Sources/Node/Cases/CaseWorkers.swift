@@ -17,7 +17,7 @@ final class CaseWorkers {
     private let configuration: RuntimeConfiguration
     private var workers: ReplayWorkers?
 
-    /// Only what the case looks at is computed.
+    /// Returns the operators that the case needs: those of all tables, and those of the relations that the case reads.
     static func nodes(for plan: CasePlan) -> [GraphNode] {
         let catalog: Catalog = plan.catalog
         var wanted: Set<RelationID> = plan.scanned
@@ -37,7 +37,7 @@ final class CaseWorkers {
         var sources: [String: [DataflowSetup.Table]] = [:]
         for (index, node) in nodes.enumerated() {
             if case .sink(var sink) = node.kind {
-                // A blackhole would keep no rows.
+                // The sink loses its connector, because a sink with the connector `blackhole` would keep no rows.
                 sink.connector = ""
                 nodes[index].kind = .sink(sink)
             }
@@ -76,7 +76,7 @@ final class CaseWorkers {
         try await workers?.run(until: end, clock: clock, snapshot: snapshot)
     }
 
-    /// Reads all records, writes a snapshot, and goes on with new workers that have read it.
+    /// Reads all records, writes a snapshot, and continues with new workers that have restored the snapshot.
     func restart(through store: SnapshotStore) async throws {
         try await run(snapshot: SnapshotOrder(isWhole: true))
         guard let former: ReplayWorkers = workers else { return }
@@ -97,7 +97,7 @@ final class CaseWorkers {
         _ = try await store.delete(files)
     }
 
-    /// What a query scans for a relation or its dead letters, after the last epoch.
+    /// Returns the rows of a relation, or of its dead letters, after the last epoch.
     func rows(of id: RelationID) async -> [Delta] {
         guard let workers else { return [] }
         var rows: [Delta] = await workers.rows(.sinks, of: id)

@@ -3,11 +3,11 @@ internal import Dataflow
 /// Replaces real values by made-up ones when a test case is recorded. Equal values get the same replacement in all
 /// columns, so joins and groups still work.
 ///
-/// They are numbered in the order in which they come. So nothing leads back to the real ones, as a hash would.
+/// Values are numbered in the order in which they come. So nothing leads back to the real values, as a hash would.
 struct Masks {
     private var numbers: [String: Int] = [:]
 
-    /// nil if no values of this type can be made up.
+    /// Returns the made-up value with this number, or nil if no values of this type can be made up.
     static func value(_ number: Int, of type: DataType) -> String? {
         let day: Int64 = 10_956 + Int64(number)
         switch type {

@@ -7,7 +7,8 @@ internal import Releases
 internal import SQL
 internal import Session
 
-/// Asks a node for the steps of a release.
+/// The HTTP client of `dataprism release`. It asks a node to take the steps of a release, which changes a running
+/// pipeline without downtime.
 struct ReleaseClient: Sendable {
     let node: NodeClient
 
@@ -28,7 +29,7 @@ struct ReleaseClient: Sendable {
     /// The header that carries ``Releaser/project``.
     static let projectHeader: String = "Dataprism-Project"
 
-    /// A blocked release is an answer, and no error. Returns the JSON too.
+    /// Posts one step, and returns the answer both decoded and as JSON. A blocked release is an answer, not an error.
     func post<Value: Decodable>(
         _ step: String, _ options: [String: String?], text: PipelineText? = nil
     ) async throws -> (value: Value, json: String) {
@@ -50,7 +51,8 @@ struct ReleaseClient: Sendable {
             let problem: PipelineText.Problem = PipelineText.Problem(answer: answer.body)
             guard let text, text.name.isProject || problem.position != nil else { throw failure }
             failure.description = text.describe(problem)
-            // The position is one in a text that the user has never seen.
+            // The node's position refers to the project's joined text, which the user has never seen, so the JSON omits
+            // it.
             if text.name.isProject {
                 failure.json = (["code": JSON(problem.code), "message": JSON(failure.description)] as JSON).text
             }
@@ -68,7 +70,7 @@ struct ReleaseClient: Sendable {
 
     func list() async throws -> [ReleaseLine] { try await listed().value }
 
-    /// Tells how far the build is while `body` runs.
+    /// Runs `body`, and meanwhile prints the progress of the release's build on standard error.
     func showingProgress<Value>(_ body: () async throws -> Value) async rethrows -> Value {
         let task: Task<Void, any Error> = Task {
             while true {

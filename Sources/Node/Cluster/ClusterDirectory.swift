@@ -1,11 +1,12 @@
 internal import Commands
 internal import Foundation
 
-/// The directory of `dataprism cluster`. It shows which `cluster up` runs there, and which nodes that has started.
+/// The data directory of `dataprism cluster`. Its files show whether a `cluster up` runs there and which nodes were
+/// started, so that `cluster down` can find and stop them.
 ///
-/// `cluster.lock` belongs to `cluster up` while it lives. `cluster.nodes` lists the names of its nodes, one per line:
-/// from before the first one starts until all have ended. The lock in a node's own data directory shows whether the
-/// node runs, whoever started it.
+/// `cluster up` holds the lock on `cluster.lock` while it runs. `cluster.nodes` lists the names of its nodes, one per
+/// line, from before the first node starts until all have ended. The lock in a node's own data directory shows whether
+/// the node runs, whoever started it.
 struct ClusterDirectory {
     struct Node: Equatable {
         var name: String
@@ -14,7 +15,7 @@ struct ClusterDirectory {
 
     let path: String
 
-    /// How long nodes may take to stop: longer than they try to hand over their work.
+    /// How long nodes may take to stop. This is longer than the time for which a node tries to hand over its work.
     static let stopLimit = Duration.seconds(60)
     private static let look = Duration.milliseconds(50)
 
@@ -55,7 +56,8 @@ struct ClusterDirectory {
         )
     }
 
-    /// The nodes that run in the directory. It looks for every noted name, and for every name that `cluster up` gives.
+    /// The nodes that run in the directory. All names in `cluster.nodes` are tried, and all names that `cluster up` can
+    /// give.
     var nodes: [Node] {
         let noted = noted
         return running(noted + (0..<LocalCluster.nodesMax).map(LocalCluster.name).filter { !noted.contains($0) })
@@ -79,7 +81,7 @@ struct ClusterDirectory {
         try FileManager.default.removeItem(atPath: namesPath)
     }
 
-    /// The nodes of these names that run.
+    /// Returns those of the named nodes that are running.
     private func running(_ names: [String]) -> [Node] {
         names.compactMap { name in
             guard case .process(let pid) = LockFile.holder("\(path)/\(name)/lock") else { return nil }
@@ -104,7 +106,7 @@ struct ClusterDirectory {
     /// Asks the running `cluster up` to stop its nodes and itself, and waits for it.
     func stop(up pid: pid_t) async throws {
         kill(pid, SIGTERM)
-        // It takes a little longer than its slowest node.
+        // `cluster up` takes a little longer than its slowest node.
         try await wait(Self.stopLimit * 2) { holder != .process(pid) && !Self.isAlive(pid) }
         guard holder != .process(pid), !Self.isAlive(pid) else {
             throw CommandFailure(

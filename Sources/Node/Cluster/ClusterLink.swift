@@ -9,7 +9,8 @@ internal import ServiceLifecycle
 /// Connects this node to the other nodes of its cluster. Remote calls, gossip and the exchange of rows share one
 /// transport.
 ///
-/// Create the node runtime with it. The link starts to work with ``run(_:)``.
+/// Pass its ``clusterContext(directory:http:workers:)`` to the node's runtime. The link starts to work with
+/// ``run(_:)``.
 final class ClusterLink: Sendable {
     private struct State {
         var peers: PeerDirectory?
@@ -31,7 +32,8 @@ final class ClusterLink: Sendable {
     private static let callLimit = Duration.seconds(3_600)
     /// The limit of one answer. A node sends all its rows of a view as one answer.
     private static let bodyBytesMax = 256 << 20
-    /// A frame holds at least one row. That may join several of a database's largest rows, whose documents grow when they are decoded.
+    /// The limit of one frame. A frame holds at least one row, and a joined row may combine several of a database's
+    /// largest rows, whose documents grow when they are decoded.
     private static let frameBytesMax: Int = 1 << 30
     /// A pipeline's whole plan is one argument of a call, with deeply nested expressions.
     private static let argumentLimits: CBORValue.Limits = {
@@ -152,8 +154,8 @@ final class ClusterLink: Sendable {
         }
     }
 
-    /// Shakes hands with the nodes to join, so that a log of another cluster is noticed at once. One answer is enough.
-    /// If the log knows the cluster, no node has to answer, because the log also says where the nodes are.
+    /// Shakes hands with the nodes that `--join` names, so that a log of another cluster is noticed at once. One answer
+    /// is enough. If the log knows the cluster, no node has to answer, because the log also says where the nodes are.
     private func reach(_ transport: ClusterTransport, isKnown: Bool) async throws {
         let limit = ContinuousClock.now + Self.joinLimit
         var backoff = Backoff(first: .milliseconds(100), most: .seconds(2))
@@ -178,7 +180,8 @@ final class ClusterLink: Sendable {
         }
     }
 
-    /// Tries all nodes to join at the same time. Returns the ones that cannot be reached, with the reason.
+    /// Connects to all nodes that `--join` names, at the same time. Returns those that cannot be reached, each with the
+    /// reason.
     private func knock(_ transport: ClusterTransport) async throws -> [String] {
         try await withThrowingTaskGroup(of: String?.self) { group in
             for endpoint in settings.join {
@@ -240,7 +243,7 @@ final class ClusterLink: Sendable {
         _ request: [UInt8], from node: NodeID, within limit: Duration
     ) async throws(CoordinationError) -> [UInt8] {
         do throws(CallError) {
-            // Reading twice does no harm, and an answer may be too large to keep.
+            // A repeated call may run twice: reading twice does no harm, and an answer may be too large to keep.
             return try await Reconnection.call(Self.rowsPath, request, within: limit, once: false) {
                 () async throws(CallError) in try await self.peers().connection(to: node, for: .data)
             }

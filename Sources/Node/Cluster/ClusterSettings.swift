@@ -3,13 +3,14 @@ internal import Commands
 internal import Dataflow
 internal import Foundation
 
-/// The settings of a node in a cluster.
+/// The checked settings that make a node part of a cluster: its name, its addresses, and the secret or the certificates
+/// by which nodes trust each other.
 struct ClusterSettings: Sendable {
     var name: NodeName
     var listen: Endpoint
     /// Where other nodes reach this one.
     var address: Endpoint
-    /// Nodes to shake hands with first.
+    /// The nodes to contact first.
     var join: [Endpoint]
     var zone: String
     /// How many vnodes the cluster must have. nil for any number.
@@ -43,7 +44,7 @@ struct ClusterSettings: Sendable {
         }
     }
 
-    /// nil if no flag asks for a cluster.
+    /// Checks the flags. Returns nil without `--listen`, because the node is then not part of a cluster.
     init?(_ flags: Flags) throws {
         guard let listen = flags.listen else {
             let given = [
@@ -105,7 +106,8 @@ struct ClusterSettings: Sendable {
     /// Reads the files that the settings name, as a node does at its start, and checks that peers can prove their
     /// identity.
     ///
-    /// - Parameter forLater: only checks. No node starts now, so no peer could report an expired certificate.
+    /// - Parameter forLater: no node starts now, so no peer could report an expired certificate, and the dates are
+    ///   checked here.
     /// - Throws: ``ConfigurationFailure`` with what is wrong.
     func check(forLater: Bool = false) throws {
         do throws(CallError) {

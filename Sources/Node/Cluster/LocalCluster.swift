@@ -71,7 +71,7 @@ final class LocalCluster: Sendable {
         }
     }
 
-    /// a, b, …, z, aa, ab, …
+    /// Returns the name of the node with this index: a, b, …, z, aa, ab, …
     static func name(_ index: Int) -> String {
         let letter = String(UnicodeScalar(UInt8(ascii: "a") + UInt8(index % 26)))
         return index < 26 ? letter : name(index / 26 - 1) + letter
@@ -142,7 +142,7 @@ final class LocalCluster: Sendable {
         }
     }
 
-    /// Where a node's log is, and its last line.
+    /// Returns the path and the last line of a node's log file, for an error message.
     private func lastWords(_ name: String) -> String {
         let path = directory.log(name)
         let text = FileManager.default.contents(atPath: path).map { String(decoding: $0.suffix(2_000), as: UTF8.self) }
@@ -150,7 +150,8 @@ final class LocalCluster: Sendable {
         return "its log, \(path), ends with: \(TableText.printable(String(line.prefix(500))))"
     }
 
-    /// Once a user exists, a node asks for a log-in, and keeps the administrator's token in its data directory.
+    /// Returns a client for a node. Once a user exists, the node asks for a log-in, so the client sends the node's
+    /// admin token.
     func client(of child: Child) throws -> NodeClient {
         let path: String =
             ProcessInfo.processInfo.environment["DATAPRISM_ADMIN_TOKEN_FILE"]

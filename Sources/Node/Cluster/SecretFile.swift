@@ -51,20 +51,21 @@ struct SecretFile: Sendable {
     }
 }
 
-/// Decides which secrets are valid after each look at the file.
+/// Decides which secrets are valid each time the secret's file has been read.
 struct SecretChange {
     /// How long the previous secret stays valid. The other nodes' files must change within that time.
     static let overlap = Duration.seconds(3600)
 
     private(set) var current: ClusterSecret
-    /// A secret that was seen once. It counts if the next look finds it again, because the first one may have caught
-    /// the file half written.
+    /// A new secret that was read once. It counts only if the next read finds it again, because the first read may have
+    /// caught the file half written.
     private var candidate: ClusterSecret?
     private var overlapEnd: ContinuousClock.Instant?
 
     init(_ current: ClusterSecret) { self.current = current }
 
-    /// The secrets that peers may use from now on. nil if nothing has changed.
+    /// Takes the secret that was just read, and returns the secrets that peers may use from now on, or nil if nothing
+    /// has changed.
     mutating func look(_ found: ClusterSecret, now: ContinuousClock.Instant) -> ClusterSecret? {
         let isSettled = found == candidate
         candidate = found == current ? nil : found

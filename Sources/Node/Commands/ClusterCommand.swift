@@ -4,7 +4,7 @@ internal import Foundation
 internal import Log
 internal import UnixSignals
 
-/// `dataprism cluster`: several nodes on this machine, each in its own process.
+/// `dataprism cluster`, which starts and stops several nodes on this machine, each in its own process.
 struct ClusterCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "cluster", abstract: "Runs several nodes on this machine.",
@@ -55,7 +55,8 @@ struct ClusterCommand: AsyncParsableCommand {
 
         func run() async throws {
             try LocalCluster.check(nodes: nodes, workers: workers, http: http)
-            // The variable gives the first port. If it has none, the nodes read it themselves.
+            // DATAPRISM_POSTGRES gives the first port. If its value names no such port, the nodes read the variable
+            // themselves.
             let address: String = ProcessInfo.processInfo.environment["DATAPRISM_POSTGRES"] ?? "5433"
             let first: Int? = Int(address.replacing("127.0.0.1:", with: ""))
             let postgres: Int? = postgres ?? (first == 0 ? nil : first)

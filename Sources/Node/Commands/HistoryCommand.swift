@@ -116,7 +116,8 @@ struct HistoryCommand: AsyncParsableCommand {
             .map(String.init)
         }
 
-        /// All lines, with `-` before those that only the old text has, and `+` before those that only the new one has.
+        /// Returns a diff of all lines, with `-` before the lines that only `old` has, and `+` before those that only
+        /// `new` has.
         private static func difference(from old: [String], to new: [String]) -> [String] {
             var removed: Set<Int> = []
             var inserted: Set<Int> = []
@@ -182,7 +183,7 @@ struct HistoryCommand: AsyncParsableCommand {
 
 /// A row of SHOW CHANGES.
 extension OrderedRow {
-    /// Such as `renamed table sales (was orders)`.
+    /// What the change did, such as `renamed table sales (was orders)`.
     fileprivate var summary: String {
         let kind: String = self["kind"] == "policies" ? "policies of" : self["kind"] ?? ""
         return "\(self["action"] ?? "") \(kind) \(self["name"] ?? "")"

@@ -2,6 +2,9 @@ internal import ArgumentParser
 internal import Commands
 internal import Log
 
+// `dataprism log compact`, which rewrites the SQLite file of an embedded log, so that the space of deleted records goes
+// back to the file system.
+
 extension LogCommand {
     struct Compact: AsyncParsableCommand {
         static let configuration: CommandConfiguration = CommandConfiguration(

@@ -2,6 +2,9 @@ internal import ArgumentParser
 internal import Commands
 internal import Log
 
+// `dataprism log move`, which moves a stopped cluster's log to Kafka, or from one Kafka to another. `LogTransfer` does
+// the copying.
+
 extension LogCommand {
     struct Move: AsyncParsableCommand {
         static let configuration = CommandConfiguration(

@@ -4,7 +4,8 @@ internal import Commands
 internal import Foundation
 internal import Log
 
-/// The flags of every command that runs a node.
+/// The command-line flags of every command that runs a node. They are combined with the environment and the
+/// configuration file into ``NodeSettings``.
 struct NodeFlags: ParsableArguments {
     @Option(help: ArgumentHelp("Where the node keeps its state (default: data).", valueName: "dir"))
     var data: String?
@@ -199,7 +200,7 @@ extension NodeFlags {
         try PluginFlags.load(settings.plugins, settings.hosts)
         if serve != nil, let paths: HTTPSFiles.Paths = settings.httpsPaths { settings.https = try HTTPSFiles(paths) }
         guard check else { return settings }
-        // A start would notice these by itself.
+        // A real start would notice these problems by itself, so only `--check` looks for them here.
         try DataDirectory.check(settings.data, "data")
         if let directory = settings.log.directory { try DataDirectory.check(directory, "log") }
         if settings.snapshotBucket == nil, let folder = settings.snapshotFolder("") {
@@ -213,7 +214,7 @@ extension NodeFlags {
         return settings
     }
 
-    /// Prints what `--check` has found to be right.
+    /// Prints the settings that `--check` has accepted.
     func report(_ settings: NodeSettings, _ pipeline: Pipeline? = nil) {
         let count = pipeline?.statementCount
         if json {

@@ -4,7 +4,8 @@ internal import Dataflow
 internal import Foundation
 internal import Plugins
 
-/// The flags of all commands that run or compile a pipeline. They are the only way in which code gets into a node.
+/// The flags that name plug-ins and set up their processes. All commands that run or compile a pipeline have them.
+/// Plug-ins are the only way in which users' code gets into a node.
 struct PluginFlags: ParsableArguments {
     @Option(
         help: ArgumentHelp("A folder of plug-ins (*.py, *.so), or one such file; may be repeated.", valueName: "dir"))
@@ -21,13 +22,13 @@ struct PluginFlags: ParsableArguments {
     @Option(help: ArgumentHelp("The memory of each process of a plug-in. Default: 2GB.", valueName: "size"))
     var pluginMemory: String?
 
-    /// The settings of their processes, by name.
+    /// The given settings of the plug-ins' processes, by name.
     var given: [String: String] {
         ["python": python, "python-timeout": pythonTimeout.map(String.init), "plugin-memory": pluginMemory]
             .compactMapValues { $0 }
     }
 
-    /// The same flags, for another process.
+    /// Returns the arguments that pass these flags on to another process.
     func arguments(loading paths: [String]) -> [String] {
         paths.flatMap { ["--plugins", $0] } + given.flatMap { ["--\($0)", $1] }
     }
@@ -47,7 +48,7 @@ struct PluginFlags: ParsableArguments {
         try ConfigurationFailure.of("plugins: ") { try PluginLibrary.load(paths, hosts) }
     }
 
-    /// The paths, and a project's folder of plug-ins.
+    /// Returns `paths` plus the project's folder of plug-ins.
     static func paths(_ paths: [String], with project: Project?) -> [String] {
         func real(_ path: String) -> String { URL(fileURLWithPath: path).resolvingSymlinksInPath().path }
         guard let own: String = project?.pluginFolder, !paths.map(real).contains(real(own)) else { return paths }

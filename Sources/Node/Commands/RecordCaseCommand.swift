@@ -127,7 +127,8 @@ struct RecordCaseCommand: AsyncParsableCommand {
         }
     }
 
-    /// A case has one partition and no amendments. If a row would be late there, all come in the order of their times.
+    /// Sorts the rows by event time if any of them would be late in the test case, which has only one partition and no
+    /// amendments.
     private static func inTime(_ rows: [[String?]], of table: Relation) -> [[String?]] {
         guard let lateness: Int64 = table.schema?.eventTime?.lateness else { return rows }
         let times: [Double] = rows.map { $0[table.columns.count + 1].flatMap { Double($0) } ?? 0 }
@@ -139,7 +140,8 @@ struct RecordCaseCommand: AsyncParsableCommand {
         return hasLate ? rows.indices.sorted { (times[$0], $0) < (times[$1], $1) }.map { rows[$0] } : rows
     }
 
-    /// The oldest first. Each ends with its append time, and with its event time in seconds if it has one.
+    /// Fetches a table's newest rows from the node, the oldest first. Each row ends with its append time, and with its
+    /// event time in seconds if it has one.
     private func records(of table: Relation) async throws -> [[String?]] {
         var terms: [String] = conditions.filter { $0.hasPrefix(table.name + ":") }.map {
             "(\($0.dropFirst(table.name.count + 1))\n)"

@@ -72,7 +72,7 @@ struct ReleaseCommand: AsyncParsableCommand {
         }
     }
 
-    /// A pipeline, and the node that is to get it.
+    /// A pipeline, and the client of the node on which it is to be released.
     struct Request {
         let client: ReleaseClient
         let text: PipelineText
@@ -117,7 +117,7 @@ struct ReleaseCommand: AsyncParsableCommand {
             }
             let client: ReleaseClient = try connect(flags, project)
             let accepted: [String] = flag?.ids ?? []
-            // What a project accepts for its release does not cover a rollback.
+            // The effects that a project's file accepts for its release do not cover a rollback.
             let ofProject: [String] = step == "switch" ? project?.accepted ?? [] : []
             let all: [String: String?] = options.merging([
                 "release": release.map { String($0) },
@@ -177,7 +177,8 @@ struct ReleaseCommand: AsyncParsableCommand {
                 show(diff.value.lines, or: diff.json, file.flags)
                 if diff.value.isBlocked { throw blocked }
             } catch { failure = error }
-            // The same change may have been staged on purpose before.
+            // Only a release that this preview has staged is discarded. The same change may have been staged on purpose
+            // before.
             if !earlier.contains(number) {
                 let _: ReleaseOutcome = try await request.client.post("discard", ["release": "\(number)"]).value
             }

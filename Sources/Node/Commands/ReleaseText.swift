@@ -6,7 +6,8 @@ internal import Dataflow
 internal import Log
 internal import Session
 
-// The answers of `dataprism release`, for people.
+// Formats a node's answers to `dataprism release` as lines for a terminal: the plan of a release, the differences
+// between the old and the new rows, the outcome of a step, and the list of releases.
 
 private func size(_ bytes: Int) -> String { bytes < 10 << 20 ? "\(bytes >> 10) kB" : "\(bytes >> 20) MB" }
 private func length(_ seconds: Double) -> String { seconds < 1 ? "< 1 s" : Display.age(Int64(min(seconds, 1e9) * 1e6)) }

@@ -10,6 +10,9 @@ internal import RecordedCalls
 internal import SQL
 internal import Session
 
+// The three commands that run a node: `dataprism dev` for development, `dataprism node` for production, and `dataprism
+// run` for a job that ends. Each reads its settings, and starts a `NodeAssembly`.
+
 /// `dataprism dev`, which runs a project or an SQL file on one node, and shows its views.
 struct DevCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
@@ -115,7 +118,8 @@ struct NodeCommand: AsyncParsableCommand {
         if node.check {
             var lacks: [String] = []
             do throws(LogError) { lacks = try await settings.log.tryBrokers() } catch {
-                // Settings are also checked on machines that cannot reach them.
+                // Settings are also checked on machines that cannot reach the brokers, so only a refused log-in is an
+                // error.
                 if ["authentication", "token"].contains(where: error.message.lowercased().contains) {
                     lacks = ["logging in: \(error.message)"]
                 } else {
@@ -171,7 +175,7 @@ struct RunCommand: AsyncParsableCommand {
     func run() async throws {
         let source: PipelineSource = try PipelineSource(file, environment, variables)
         var settings = try await node.settings(project: source.project)
-        // Nobody goes on from the middle of a job.
+        // A job is never resumed from the middle, so it takes no periodic snapshots.
         settings.snapshotInterval = nil
         try settings.checkDeployable()
         let pipeline = try Pipeline(PipelineText(source), isLastCheck: node.check)
@@ -188,7 +192,7 @@ struct RunCommand: AsyncParsableCommand {
             defer { watch.cancel() }
             do {
                 guard try await assembly.runtime.waitUntilDrained() else { return }
-                // Sinks must also write what comes of the answers.
+                // Sinks must also write the rows that result from the answers of recorded functions.
                 if try await Self.awaitAnswers(assembly), try await !assembly.runtime.waitUntilDrained() { return }
             } catch let error as CoordinationError {
                 throw CommandFailure(error.message)
@@ -233,7 +237,7 @@ struct RunCommand: AsyncParsableCommand {
         return await !assembly.runtime.catalog().0.relations(with: .recorded).isEmpty
     }
 
-    /// Prints why a sink does not go on, once for each reason, until the task is cancelled. The job waits for it.
+    /// Prints why a sink is failing, once for each reason, until the task is cancelled. The job waits for such a sink.
     private static func tellWaitingSinks(_ runtime: NodeRuntime) async {
         let (catalog, _) = await runtime.catalog()
         let sinks = catalog.ordered.filter { SinkDefinition($0, catalog.state) != nil }.map(\.name)
@@ -256,10 +260,10 @@ struct RunCommand: AsyncParsableCommand {
 
     /// How many rows of each view are shown.
     private static let rowsMax = 10
-    /// Larger views are not read for that.
+    /// A view with more rows than this is not shown.
     private static let viewRowsMax = 1_000_000
 
-    /// The first rows of each materialized view.
+    /// Prints the first rows of each materialized view.
     private static func showRows(_ status: PipelineStatus, _ assembly: NodeAssembly) async {
         let columns = isatty(STDOUT_FILENO) == 1 ? Screen.current.columns : .max
         let (catalog, _) = await assembly.runtime.catalog()

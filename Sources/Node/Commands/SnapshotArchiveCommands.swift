@@ -10,6 +10,9 @@ internal import Logging
 internal import NIOCore
 internal import NIOHTTP1
 
+// `dataprism snapshot export` and `dataprism snapshot import`, which copy a snapshot into a single file and bring it
+// back to its log.
+
 extension SnapshotCommand {
     /// A node checks all files before it answers, and may have to move them from or to a bucket.
     private static let timeout = TimeAmount.hours(24)
@@ -188,7 +191,7 @@ final class ArchiveFile: Sendable {
         return CommandFailure("\(path) cannot be \(verb): \(reason)")
     }
 
-    /// nil at the end.
+    /// Returns the next part of the file, or nil at its end.
     func read() throws -> [UInt8]? {
         var bytes = [UInt8](repeating: 0, count: 1 << 20)
         let count = Glibc.read(descriptor, &bytes, 1 << 20)

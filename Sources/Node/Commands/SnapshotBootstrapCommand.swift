@@ -7,7 +7,8 @@ internal import Foundation
 internal import Log
 
 extension SnapshotCommand {
-    /// `dataprism snapshot bootstrap`.
+    /// `dataprism snapshot bootstrap`, which creates a new log from a snapshot alone. It is the last resort if the old
+    /// log is lost and has no backup.
     struct Bootstrap: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "bootstrap", abstract: "Bootstraps a new log from a snapshot, if the old log is lost.",
@@ -74,7 +75,8 @@ extension SnapshotCommand {
             }
         }
 
-        /// The files that the source names. They may be in a folder below it.
+        /// Returns the store with the snapshots that `source` names. They may lie in a subfolder, or in an exported
+        /// file.
         private func store(_ scratch: ScratchFolder) async throws -> SnapshotStore {
             var isFolder: ObjCBool = false
             if FileManager.default.fileExists(atPath: source, isDirectory: &isFolder), !isFolder.boolValue {
@@ -120,7 +122,7 @@ extension SnapshotCommand {
             return store
         }
 
-        /// Copies the newest snapshot that is whole.
+        /// Copies the newest intact snapshot, or the snapshot of `epoch`, to `target`.
         private static func take(from store: SnapshotStore, at epoch: Epoch?, to target: SnapshotStore) async throws
             -> SnapshotOrigin
         {

@@ -121,7 +121,8 @@ struct SnapshotCommand: AsyncParsableCommand {
 struct SnapshotArgument: ParsableArguments {
     @Argument(help: "The snapshot's epoch; dataprism snapshot list shows them.") var epoch: Epoch
 
-    /// The answer's fields. nil if it was printed as JSON.
+    /// Posts a request about snapshots, and returns the answer's fields. With `--json`, it prints the answer and
+    /// returns nil.
     static func post(_ path: String, _ flags: ClientFlags) async throws -> OrderedRow? {
         let answer = try await flags.client.request("POST", "/admin/v1/snapshots/\(path)")
         guard answer.status == 200 else { throw CommandFailure(answer: answer.body) }

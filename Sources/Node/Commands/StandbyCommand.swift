@@ -16,7 +16,8 @@ struct StandbyCommand: AsyncParsableCommand {
               dataprism standby promote /standby --log kafka://west:9092/prod --snapshots s3://west/state
             """, subcommands: [Follow.self, Promote.self])
 
-    /// The file that says `following` or `promoted`. Only in such a place is anything deleted.
+    /// The name of the file that marks a standby's folder, and says `following` or `promoted`. `follow` deletes nothing
+    /// in a folder without that file.
     private static let mark: String = "standby"
 
     private static func state(of store: BackupStore) async throws -> String? {

@@ -81,7 +81,7 @@ struct TestCommand: AsyncParsableCommand {
             if failed > 0 { throw ExitCode(1) }
         }
 
-        /// All files are checked before any case runs.
+        /// Plans the cases that `--name` selects. So all files are checked before any case runs.
         private func chosen(_ files: [CaseFile], _ sources: [PipelineSource]) throws(ConfigurationFailure) -> [(
             plan: CasePlan, path: String, line: Int
         )] {

@@ -3,8 +3,8 @@ internal import Configuration
 internal import Foundation
 internal import SystemPackage
 
-/// A file of settings: a JSON object, or a YAML mapping if its name ends in `.yaml` or `.yml`. It is flat: each key has
-/// a single value.
+/// Reads the configuration file that `--config` names: a JSON object, or a YAML mapping if its name ends in `.yaml` or
+/// `.yml`. The file is flat: each key has a single value.
 enum ConfigurationFile {
     /// A file of settings has only a few lines. A larger one is refused, because YAML's aliases can blow up.
     private static let bytesMax = 64 << 10

@@ -1,7 +1,7 @@
 internal import Foundation
 
-/// The limits that the control groups of this process set (cgroups, versions 1 and 2): the lowest limit of its own
-/// group and those around it.
+/// Reads the CPU and memory limits of this process from Linux's control groups (cgroups, versions 1 and 2), so that a
+/// node in a container chooses fitting defaults. The lowest limit of the process's group and its ancestors counts.
 ///
 /// `/proc/self/cgroup` names the group in each hierarchy, and `/proc/self/mountinfo` shows where the hierarchies are
 /// mounted. A container may see its own group as the root, because it has its own namespace or because only that part
@@ -42,13 +42,13 @@ struct ControlGroups {
         return (quota - 1) / period + 1
     }
 
-    /// "max" and −1 are no limits.
+    /// Parses a limit. Returns nil for "max" and −1, which mean no limit.
     private static func number(_ text: some StringProtocol) -> Int? {
         Int(text.trimmingCharacters(in: .whitespacesAndNewlines)).flatMap { $0 > 0 ? $0 : nil }
     }
 
-    /// The folders of the process's group and of those around it: in the version 1 hierarchy of a controller, or in the
-    /// version 2 hierarchy.
+    /// Returns the folders of the process's group and its ancestors, in the version 1 hierarchy of `controller`, or
+    /// with nil in the version 2 hierarchy.
     private func folders(of controller: String?) -> [String] {
         // 4:cpu,cpuacct:/docker/1f2e, and 0::/system.slice/dataprism.service for version 2.
         let group = groups.split(separator: "\n").map {

@@ -5,22 +5,25 @@ internal import Foundation
 internal import Glibc
 internal import Logging
 
-/// How much memory a node may use: `--memory`, or a share of what it can have.
+/// Decides how much memory a node may use, divides it between views and other work, and enforces the limit. The limit
+/// is `--memory`, or a share of the machine's or the container's memory.
 enum MemoryLimit {
-    /// Its share of the machine's or control group's memory. The rest is for the system and other processes.
+    /// The node's default share of the machine's or control group's memory. The rest is for the system and other
+    /// processes.
     private static let share = 0.8
-    /// Its share of the address space if that is limited (`ulimit -v`). A process reserves more address space than it
-    /// uses.
+    /// The node's default share of the address space, if that is limited (`ulimit -v`). A process reserves more address
+    /// space than it uses.
     private static let addressShare = 0.4
-    /// What views may keep of it; the rest is for queries, answers and buffers, which need no more than `othersMax` bytes.
+    /// The share of the limit that views may keep. The rest is for queries, answers and buffers, which need no more
+    /// than `othersMax` bytes.
     private static let viewShare = 0.7
-    /// Dead letters and the changes of sinks go to disk beyond this fraction of it.
+    /// Dead letters and the changes of sinks go to disk once they exceed the limit divided by this number.
     static let backlogShare: Int = 16
     private static let othersMax = QueryRunner.memoryMax
     /// A node cannot work with less.
     private static let bytesMin = 64 << 20
 
-    /// How so many bytes are divided.
+    /// Divides a limit between views and other work.
     static func budget(_ bytes: Int) -> MemoryBudget {
         let views = Int(Double(bytes) * viewShare)
         return MemoryBudget(views: views, others: min(bytes - views, othersMax)) { giveBack() }

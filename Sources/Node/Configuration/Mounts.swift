@@ -1,6 +1,7 @@
 internal import Foundation
 
-/// The file systems that this process sees.
+/// Looks up file systems in `/proc/self/mounts`, so that a node can warn if its log would not survive a restart of the
+/// machine.
 enum Mounts {
     /// Whether a folder, which need not exist yet, is on a file system that keeps its files only in memory.
     static func isInMemory(_ folder: String) -> Bool {

@@ -18,11 +18,11 @@ struct NodeSettings: Sendable {
     var host: String
     var port: Int
     var workers: Int
-    /// Where it speaks PostgreSQL's protocol. nil if it does not.
+    /// Where the node serves PostgreSQL's protocol, or nil if it does not.
     var postgres: PostgresAddress? = PostgresAddress()
     /// The most bytes of memory that the node uses.
     var memory = MemoryLimit.standard
-    /// nil if all state stays in memory.
+    /// The limits for moving the operators' state to disk, or nil if all state stays in memory.
     var state: StateLimit?
     /// The bytes of files that backlogs may take. nil for half of what is free at the start.
     var backlogDisk: Int?
@@ -122,7 +122,8 @@ struct NodeSettings: Sendable {
         "cluster-secret-file", "tls-cert", "tls-key", "tls-ca",
     ]
 
-    /// Searches the places in their order. An invalid value is refused with its place and key.
+    /// Builds the settings from the flags, the environment and the configuration file, in that order. The error for an
+    /// invalid value names its key and where it came from.
     static func load(
         _ flags: Flags, environment: [String: String] = ProcessInfo.processInfo.environment
     ) async throws -> NodeSettings {
@@ -311,7 +312,7 @@ struct NodeSettings: Sendable {
     /// The folder of snapshots beside an embedded log.
     static let snapshotsName = "snapshots"
 
-    /// What is given instead of a folder for none.
+    /// The value of `--snapshots` that turns snapshots off.
     static let noSnapshots = "none"
 
     /// The folder for the snapshots of a log with this identity. nil for none.
@@ -357,7 +358,8 @@ struct NodeSettings: Sendable {
 }
 
 extension SettingSources {
-    /// Whoever gives a log-in for Kafka without a log there has forgotten its address, or means a connector.
+    /// Refuses `kafka.` settings beside an embedded log. Their author has forgotten the log's address, or means a
+    /// connector.
     fileprivate func checkKafkaSettings(for log: LogLocation) throws {
         guard let directory: String = log.directory, let path,
             let key: String = try ConfigurationFile.kafka(path).keys.min()
@@ -367,7 +369,7 @@ extension SettingSources {
         )
     }
 
-    /// Every command finds the log-in for an address here.
+    /// Parses a log's address, and adds the Kafka properties of the configuration file, such as the log-in.
     fileprivate func log(_ text: String) throws -> LogLocation {
         guard !text.isEmpty else { throw ConfigurationFailure("log: it is empty; write \(LogLocation.forms)") }
         return try .given(text, properties: try path.map(ConfigurationFile.kafka) ?? [:])
@@ -375,7 +377,7 @@ extension SettingSources {
 }
 
 extension HTTPSFiles.Paths {
-    /// nil if the node serves plain HTTP.
+    /// Finds the files for TLS with clients. Returns nil if the node serves plain HTTP.
     fileprivate init?(_ flags: NodeSettings.Flags, _ places: SettingSources) async throws {
         let certificate: String? = try await places.file("http-cert", flags.httpCert)
         let key: String? = try await places.file("http-key", flags.httpKey)
@@ -388,7 +390,7 @@ extension HTTPSFiles.Paths {
     }
 }
 
-/// The flags of commands that serve. How they become settings stands in this file, too.
+/// The flags of the commands that serve clients. ``NodeSettings/load(_:environment:)`` turns them into settings.
 struct ServeFlags: ParsableArguments {
     @Option(help: ArgumentHelp("Where to serve (default: 127.0.0.1:7070).", valueName: "host:port"))
     var http: String?

@@ -42,14 +42,14 @@ struct SettingSources {
         return try await asking(key, "a whole number") { try await reader.fetchInt(forKey: ConfigKey(key)) }
     }
 
-    /// For flags that may be repeated. In the other places, one text lists all values.
+    /// Reads the values of a flag that may be repeated. In the environment and the file, one text lists all values.
     func list(_ key: String, _ given: [String], _ separator: Character) async throws -> [String] {
         if !given.isEmpty { return given }
         return try await text(key)?.split(separator: separator).map { $0.trimmingCharacters(in: .whitespaces) } ?? []
     }
 
-    /// The path of a key, a certificate or a secret. In the configuration file, it is relative to that file, so that their
-    /// folder can be copied to any place.
+    /// Reads the path of a key, a certificate or a secret. A path in the configuration file is relative to that file,
+    /// so that their common folder can be copied anywhere.
     func file(_ key: String, _ given: String?) async throws -> String? {
         guard let found: String = try await text(key, given) else { return nil }
         guard given == nil, environment[Self.variable(key)] == nil, !found.hasPrefix("/"), let path,

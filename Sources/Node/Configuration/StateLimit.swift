@@ -5,13 +5,14 @@ internal import Foundation
 internal import Glibc
 internal import Logging
 
-/// `--state-memory` and `--state-disk`: how much state stays in memory, and how much more may go to disk.
+/// The settings `--state-memory` and `--state-disk`: how much of the operators' state stays in memory, and how much
+/// more may go to disk. With them, a node can keep more state than its memory holds.
 struct StateLimit: Sendable, Equatable {
     let memory: Int
     /// How many bytes of state may go to disk. nil stands for half of the space that is free at the start.
     let disk: Int?
 
-    /// nil if state stays in memory. `all` is the node's memory.
+    /// Checks the two settings against `all`, the node's whole memory. Returns nil if all state stays in memory.
     init?(memory: String?, disk: String?, all: Int) throws(ConfigurationFailure) {
         if disk == "none" {
             if memory == nil { return nil }
@@ -27,7 +28,7 @@ struct StateLimit: Sendable, Equatable {
         }
     }
 
-    /// What snapshots have of the state that was on disk before this start.
+    /// Returns the size of the files in `folder` that hold state which was already on disk before this start.
     private static func coldBytes(in folder: String) -> Int {
         var bytes: Int = 0
         for path in FileManager.default.subpaths(atPath: folder) ?? [] {
@@ -42,7 +43,7 @@ struct StateLimit: Sendable, Equatable {
     func apply(folder: String, _ logger: Logger) {
         let whenFull: Logger.Message =
             "more state cannot go to disk; once memory is full too, a view is suspended. Free disk space, or raise --state-disk"
-        // Mappings are the last resort, so they begin later.
+        // Memory-mapped files are the last resort, so their threshold is a fifth higher.
         StateDisk.shared.open(
             folder: folder, memory: max(memory + memory / 5, 32 << 20), disk: disk, used: Self.coldBytes(in: folder),
             flag: "--state-disk", logger, whenFull: whenFull)
@@ -69,10 +70,12 @@ struct StateLimit: Sendable, Equatable {
 }
 
 extension StateDisk {
-    /// Milliseconds between two looks at the pages: while they are in use, and while they are not.
+    /// The pause between two checks of the mapped pages, in milliseconds: while the pages are in use, and while they
+    /// are not.
     private static let (busyPause, idlePause): (Int32, Int32) = (2, 16)
 
-    /// `disk` is the value of `flag`: nil for half of what is free now, or `used` for the same.
+    /// Opens the disk in `folder`, and starts the thread that gives its pages back to the kernel. `disk` is the value
+    /// of `flag`. With nil, the limit is half of the free space, in which the `used` bytes count as free.
     func open(
         folder: String, memory: Int, disk: Int?, used: Int = 0, flag: String, _ logger: Logger, whenFull: Logger.Message
     ) {

@@ -11,9 +11,10 @@ internal import Session
 struct NodeDisplay: Sendable {
     let json: Bool
     let settings: NodeSettings
-    /// What came of the last change of a watched file.
+    /// The outcome of the last change of a watched file, as lines.
     private let updates: Mutexed<[String]> = Mutexed([])
-    /// Then its lines also name the views that have dead letters, which takes a look at each view.
+    /// Whether `dev --watch` runs. The output then also names the views that have dead letters, which requires asking
+    /// each view.
     var isWatching: Bool = false
     private let isTerminal: Bool
     /// The port, once it is known.
@@ -90,7 +91,7 @@ struct NodeDisplay: Sendable {
         }
     }
 
-    /// How many views the catalog had at this version.
+    /// The cached number of views, and the version of the catalog for which they were counted.
     var views: (version: Int64?, count: Int) = (nil, 0)
 
     /// Seconds between the status lines of a node without a terminal.
@@ -125,7 +126,7 @@ struct NodeDisplay: Sendable {
                 print(TableText.printable(trouble))
             }
         }
-        // With JSON, the status has them.
+        // With `--json`, the notes are not printed, because the node's status has them.
         for notes in status.inputNotes where !json && told["notes " + notes.table] != notes.key {
             told["notes " + notes.table] = notes.key
             for line in notes.lines { print(line) }
@@ -257,7 +258,7 @@ struct NodeDisplay: Sendable {
         return "source to queryable: \(milliseconds(microseconds)) (\(Display.count(lag)) events)"
     }
 
-    /// The texts one after the other, as many to a line as fit.
+    /// Joins the texts into lines, with as many texts on a line as fit.
     private static func flowing(_ texts: [String], _ columns: Int) -> [String] {
         var lines: [String] = []
         for text in texts {

@@ -2,13 +2,14 @@ internal import Commands
 internal import Foundation
 internal import Logging
 
-/// Writes log lines to standard error: as JSON objects, or as text with the message first and the metadata after it.
+/// The node's logger. It writes log lines to standard error, either as JSON objects or as text with the message first
+/// and the metadata after it. Passwords in URLs are hidden.
 struct NodeLogHandler: LogHandler {
     let json: Bool
     var logLevel = Logger.Level.warning
     var metadata: Logger.Metadata = [:]
     var metadataProvider: Logger.MetadataProvider?
-    /// Takes one line, with its line end.
+    /// Writes one line, which includes its line end.
     var write: @Sendable (String) -> Void = { writeError(TableText.shown($0)) }
 
     subscript(metadataKey key: String) -> Logger.Metadata.Value? {

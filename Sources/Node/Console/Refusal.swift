@@ -14,7 +14,7 @@ struct Refusal: Sendable {
     let first: First?
 
     struct First: Sendable {
-        /// Such as `malformed`.
+        /// The reason's code, such as `malformed`.
         var code: String
         var message: String
         var record: String
@@ -50,7 +50,7 @@ struct Refusal: Sendable {
             let cells = batch.columns.map { TableText.text($0, 0) }
             return First(code: cells[0], message: cells[1], record: cells[2])
         } catch {
-            // The counts are right without it.
+            // The counts are still right without the first record.
             return nil
         }
     }
@@ -72,7 +72,8 @@ struct Refusal: Sendable {
             "\(table): \(Display.count(refused)) of \(Display.count(counters.read)) records refused: \(parts.joined(separator: ", "))"
     }
 
-    /// For output that is kept. No erasure could reach a record there, and a message may quote one.
+    /// The same refusal without the record and the message, which may quote the record. This is for output that is
+    /// kept, where no erasure could reach the data.
     var withoutValues: Refusal {
         Refusal(
             table: table, counters: counters, first: first.map { First(code: $0.code, message: $0.code, record: "") })

@@ -15,13 +15,13 @@ struct BodyReader: Sendable {
 
     /// How often a pushed body is in memory: once as it came, and once as records.
     private static let copies = 2
-    /// What is kept for each record besides its bytes: its length, its line and its place in the log.
+    /// The memory that each record takes besides its bytes: its length, its line and its place in the log.
     private static let recordBytes = 64
 
-    /// By this factor the room for a body of known length grows. Each step copies the body.
+    /// The factor by which the buffer for a body of known length grows. Each step copies the body.
     private static let growth: Int = 64
 
-    /// Where a body may be large, what has come of it is held in `reservation`.
+    /// Reads the whole body. If a `reservation` is given, the bytes that have arrived are charged to it.
     func read(
         _ request: Request, _ context: NodeRequestContext, max: Int? = nil, in reservation: MemoryBudget.Share? = nil
     ) async throws -> [UInt8] {
@@ -38,7 +38,8 @@ struct BodyReader: Sendable {
         let collect = { @Sendable () async throws -> [UInt8] in
             var bytes: [UInt8] = []
             for try await part in body {
-                // A client that announces much and sends little must not get much.
+                // The buffer grows with the bytes that arrive, so a client cannot claim much memory by only announcing
+                // it.
                 if bytes.count + part.readableBytes > bytes.capacity, let length {
                     bytes.reserveCapacity(min(length, Self.growth * (bytes.count + part.readableBytes)))
                 }
@@ -82,7 +83,7 @@ struct BodyReader: Sendable {
         return try inflated(body, encoding, max: bytesMax, in: reservation)
     }
 
-    /// Takes room for a body and its records. A client is asked to try again only if that can help.
+    /// Reserves memory for a body and its records, or throws. The client is asked to try again only if that can help.
     func hold(_ bytes: Int, records: Int = 0, in reservation: MemoryBudget.Share?) throws(Failure) {
         guard let reservation, !reservation.set(Self.copies * bytes + Self.recordBytes * records) else { return }
         guard reservation.bytes <= roomBytes else {
@@ -93,7 +94,7 @@ struct BodyReader: Sendable {
         throw Failure(.notReady, reservation.refusal("the body") + "; try again soon, or send less at once")
     }
 
-    /// The room is taken while the body grows, because a few packed bytes may become many.
+    /// Decompresses a body. Memory is reserved while the body grows, because a few compressed bytes may become many.
     private func inflated(
         _ bytes: [UInt8], _ encoding: BodyEncoding, max: Int, in reservation: MemoryBudget.Share?
     ) throws(Failure) -> [UInt8] {

@@ -1,6 +1,7 @@
 internal import Dataflow
 
-/// A JSON value that a client has sent. It keeps the value's text, so a number keeps all its digits.
+/// A JSON value that a client has sent, such as the arguments of a named query. It keeps the value's text, so a number
+/// keeps all its digits.
 struct ClientJSON: Sendable {
     let kind: JSONB.Kind
     private let bytes: [UInt8]
@@ -30,10 +31,10 @@ struct ClientJSON: Sendable {
     /// The value as the client wrote it.
     var text: String { String(decoding: bytes, as: UTF8.self) }
 
-    /// nil if the value is no string.
+    /// The string, or nil if the value is not a string.
     var string: String? { read(.string) { text throws(RowFailure) in try Self.contents(of: text) } }
 
-    /// nil if the value is no array.
+    /// The elements, or nil if the value is not an array.
     var elements: [ClientJSON]? {
         read(.array) { array throws(RowFailure) in
             var elements: [ClientJSON] = []
@@ -45,7 +46,7 @@ struct ClientJSON: Sendable {
         }
     }
 
-    /// nil if the value is no object. Of two members with one name, the later one counts.
+    /// The members, or nil if the value is not an object. Of two members with one name, the later one counts.
     var members: [String: ClientJSON]? {
         read(.object) { object throws(RowFailure) in
             var members: [String: ClientJSON] = [:]

@@ -2,7 +2,7 @@ internal import Actors
 internal import Cluster
 internal import Coordination
 
-/// Metrics of a node in its cluster: coordination, membership, transport and exchange.
+/// Adds a cluster node's own metrics to `/metrics`: coordination, membership, the transport, and the exchange of rows.
 enum ClusterMetrics {
     static func append(_ figures: ClusterFigures, _ transport: TransportCounts, to metrics: inout MetricsText) {
         func counters(_ name: String, _ help: String, _ label: String, _ samples: [(String, Int)]) {

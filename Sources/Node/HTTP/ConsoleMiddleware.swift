@@ -4,14 +4,14 @@ internal import HTTPTypes
 internal import Hummingbird
 internal import NIOCore
 
-/// Serves the web console: its page at `/`, and its files below `/console/`. They are the same on all nodes and hold no
-/// data, so they need no log-in. All that the page then asks goes through the ``Gate``.
+/// Serves the web console: its page at `/`, and its files below `/console/`. These files are the same on all nodes and
+/// hold no data, so they need no log-in. All requests that the page then sends go through the ``Gate``.
 struct ConsoleMiddleware: RouterMiddleware {
     let gate: Gate
     let settings: NodeSettings
 
     private static let prefix: String = "/console/"
-    /// Changes with any of the files.
+    /// The ETag of all the files, which changes when any of them changes.
     private static let tag: String = "\"\(String(dataprism_console_hash(), radix: 36))\""
 
     private static let types: [Substring: String] = [
@@ -19,7 +19,8 @@ struct ConsoleMiddleware: RouterMiddleware {
         "svg": "image/svg+xml", "ttf": "font/ttf",
     ]
 
-    /// The page runs only its own files, talks only to this node, and cannot turn text into markup.
+    /// The content security policy. The page runs only its own files, talks only to this node, and cannot turn text
+    /// into markup.
     private static let policy: String =
         "default-src 'none'; script-src 'self'; style-src 'self'; font-src 'self'; img-src 'self'; connect-src 'self'; "
         + "base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; "
@@ -41,10 +42,10 @@ struct ConsoleMiddleware: RouterMiddleware {
         return request.method == .head ? Response(status: response.status, headers: response.headers) : response
     }
 
-    /// nil if there is no such file.
+    /// Returns the answer with the named file, or nil if there is no such file.
     private func answer(_ name: String, _ request: Request, _ context: NodeRequestContext) -> Response? {
         guard name != "door.json" else {
-            // So the page need not be refused to find out whether it must ask for a log-in.
+            // This file tells the page whether it must ask for a log-in, so that no request has to be refused first.
             return Response(["asksForLogIn": JSON(!gate.isOpen && context.peer.certificateName == nil)])
         }
         var size: Int = 0

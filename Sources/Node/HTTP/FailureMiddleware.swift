@@ -6,7 +6,8 @@ internal import NIOCore
 internal import NIOHTTP1
 internal import Session
 
-/// Turns errors into JSON bodies. Refuses requests for another host (DNS rebinding) and from web pages of other sites.
+/// Turns the errors of all routes into JSON answers. It also refuses requests that name another host (DNS rebinding),
+/// and requests from web pages of other sites.
 struct FailureMiddleware: RouterMiddleware {
     let settings: NodeSettings
     private let origins: OriginCheck
@@ -24,7 +25,7 @@ struct FailureMiddleware: RouterMiddleware {
     ) async throws -> Response {
         var response = try await answer(request, context, next)
         if let page = origins.page(of: request) { OriginCheck.admit(page, &response.headers) }
-        // For Basic, a browser would open a dialog of its own over the page's.
+        // A script is not offered Basic authentication, because the browser would open its own dialog over the page's.
         if response.status == .unauthorized, OriginCheck.isOfScript(request) {
             response.headers[.wwwAuthenticate] = "Bearer realm=\"dataprism\""
         }

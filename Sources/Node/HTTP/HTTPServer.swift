@@ -3,13 +3,13 @@ internal import HummingbirdCore
 internal import Logging
 internal import NIOCore
 
-/// The HTTP server that runs the API.
+/// Creates the Hummingbird server that listens on the node's HTTP port, and runs the routes of ``HTTPAPI``.
 enum HTTPServer {
     /// The most bytes of a request's header, including its path and query.
     static let headerBytesMax = 16 << 10
     static let name: String = "dataprism"
 
-    /// A server for `api`. It tells `listening` the port once it takes requests.
+    /// Returns a server for `api`. The server calls `listening` with its port once it takes requests.
     static func application(
         _ api: HTTPAPI, logger: Logger, listening: @escaping @Sendable (Int) async -> Void
     ) -> some ApplicationProtocol {

@@ -1,6 +1,7 @@
 internal import Foundation
 
-/// What the node uses of its machine, and how much there is: memory, descriptors, and the disk of an embedded log.
+/// Adds the metrics about the node's machine to `/metrics`: its memory, the file descriptors, and the disk of an
+/// embedded log.
 enum HostMetrics {
     static func append(to metrics: inout MetricsText, log directory: String?) {
         let memory = Int(clamping: ProcessInfo.processInfo.physicalMemory)
@@ -29,7 +30,8 @@ enum HostMetrics {
         }
     }
 
-    /// nil if the folder that lists them cannot be opened, because no descriptor is free.
+    /// The number of open descriptors. It is nil if the folder that lists them cannot be opened, because no descriptor
+    /// is free.
     private static var descriptors: Int? {
         do {
             return try FileManager.default.contentsOfDirectory(atPath: "/proc/self/fd").count

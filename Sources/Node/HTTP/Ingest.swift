@@ -7,11 +7,12 @@ internal import Log
 internal import Reading
 internal import Session
 
-/// Splits the body of a push into records, and makes the answer to the push.
+/// Splits the body of a push (an HTTP request that sends records to a table) into records, and makes the answer to the
+/// push.
 ///
-/// All records are appended, bad ones too. The source that reads them judges them in their partition's order, and
-/// refused ones become rows of `<topic>.dead`. The answer already names the bad ones that are known at once
-/// (``AppendValidation``).
+/// All records are appended, including bad ones. The source that reads them judges them in their partition's order, and
+/// refused records become rows of `<topic>.dead`. The answer already names the bad records that can be recognised at
+/// once (``AppendValidation``).
 struct Ingest {
     private(set) var records = RecordSet()
     /// How the body was read.
@@ -107,9 +108,9 @@ struct Ingest {
     /// `{"token":…,"records":n,"offsets":[{"partition":p,"offset":o,"count":c}…],"errors":[{"line":n,"code":…,"message":…}…],
     /// "repeated":…,"accepted":n,"malformed":n,"skewed":n,"late":n,"refused":[{"line":n,"code":…,"message":…,"hint":…}…]}`.
     ///
-    /// `late` is present if the records were judged, or some are known to be late. `may_be_late` is present if that is
-    /// not known of some accepted ones. `refused` has the first record of each code. `notes` is present if something
-    /// was found in the text that may surprise the sender, such as columns that are left out.
+    /// `late` is present if the records were judged, or some are known to be late. `may_be_late` is present if some
+    /// accepted records may still turn out late. `refused` has the first record of each code. `notes` is present if
+    /// something was found in the text that may surprise the sender, such as columns that are left out.
     func answer(_ receipt: AppendReceipt, _ verdict: AppendValidation, isJudged: Bool) -> JSON {
         var runs: [(partition: Int, offset: Int64, count: Int64)] = []
         for location in receipt.locations {
@@ -145,7 +146,7 @@ struct Ingest {
         return answer + late + doubt + refused + notes
     }
 
-    /// The origin that a push names.
+    /// Checks the sender's name that a push gives in `?origin=`, and returns it as an ``Origin``.
     static func origin(named name: String, _ tables: [TableSchema]) throws(Failure) -> Origin {
         guard (1...256).contains(name.utf8.count) else {
             throw Failure(.badRequest("parameter"), "origin has \(name.utf8.count) bytes; it must have 1 to 256")
@@ -170,6 +171,6 @@ struct Ingest {
 }
 
 extension Ingest {
-    /// Whether a record has no value, and so deletes.
+    /// Whether any record has no value, and so deletes a row.
     var deletes: Bool { records.lengths.contains { $0.value < 0 } }
 }

@@ -2,8 +2,11 @@ internal import SQL
 internal import Coordination
 internal import Dataflow
 
+// The metrics about the whole pipeline: freshness, rows per second, anomalies of sources, and the number of nodes that
+// the work needs. Only the node that drives the epochs measures these, so only it reports them.
+
 extension Metrics {
-    /// What the node that drives the epochs measures of the whole pipeline.
+    /// Adds the metrics of `measures`.
     static func append(_ measures: Measures, _ catalog: Catalog, to metrics: inout MetricsText) {
         func gauge(_ name: String, _ help: String, _ value: (Relation, Measures.Flow) -> Double?) {
             let samples: [(labels: String, value: String)] = catalog.ordered.compactMap { relation in

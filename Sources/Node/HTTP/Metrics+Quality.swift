@@ -2,8 +2,12 @@ internal import SQL
 internal import Dataflow
 internal import Session
 
+// The metrics about data quality: violated expectations, firing alerts, and the calls of recorded functions. They are
+// read from the system tables by SQL.
+
 extension Metrics {
-    /// The figures of `dataprism.expectations`, `alerts` and `calls`. They are left out while these cannot be read.
+    /// Adds the figures of `dataprism.expectations`, `alerts` and `calls`. They are left out while those tables cannot
+    /// be read.
     static func appendQuality(_ sessions: Sessions, _ catalog: Catalog, to metrics: inout MetricsText) async {
         let hasAny: Bool = catalog.ordered.contains { $0.expectation != nil || $0.alert != nil || $0.recorded != nil }
         var settings: SessionSettings = SessionSettings()

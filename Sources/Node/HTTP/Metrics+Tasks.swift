@@ -1,7 +1,10 @@
 internal import Actors
 
+// The metrics about connectors' tasks. A source or sink can be split into several tasks, and each has its own state and
+// lag.
+
 extension Metrics {
-    /// The tasks of sources and sinks that this node runs.
+    /// Adds the state and the lag of each task that this node runs.
     static func appendTasks(_ connectors: [(key: String, value: ConnectorStatus)], to metrics: inout MetricsText) {
         let tasks: [(labels: String, status: ConnectorStatus)] = connectors.flatMap { name, status in
             (status.state == .passive || status.state == .starting && status.node == nil

@@ -2,7 +2,7 @@ internal import Actors
 internal import Coordination
 internal import Dataflow
 
-/// Turns the node's status into Prometheus metrics.
+/// Turns the node's status into the Prometheus metrics that `/metrics` serves.
 enum Metrics {
     static func append(_ status: PipelineStatus, to metrics: inout MetricsText) {
         let label = MetricsText.label

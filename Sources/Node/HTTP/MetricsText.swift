@@ -1,6 +1,6 @@
 internal import Commands
 
-/// Metrics in Prometheus's text format 0.0.4.
+/// Builds the answer of `/metrics`, in Prometheus's text format 0.0.4.
 struct MetricsText {
     private(set) var text = ""
 

@@ -2,7 +2,8 @@ internal import Coordination
 internal import Dataflow
 internal import SQL
 
-/// The call of a named query, which is a function in SQL that returns a set.
+/// Turns a client's call of a named query into an SQL statement with arguments. A named query is an SQL function that
+/// returns a set; with it, a client can get rows without being allowed to send SQL.
 ///
 /// The statement's text is made only of names from the catalog. All that the client has sent goes into `arguments`.
 /// The binder checks the right to call the function again, each time that it binds the statement.
@@ -59,7 +60,8 @@ struct NamedQuery: Sendable {
         self.arguments = arguments
     }
 
-    /// A value for each parameter, or nil where its default counts. nil if the arguments do not fit the function.
+    /// Returns a value for each parameter, with nil where the parameter's default applies. Returns nil if the arguments
+    /// do not fit the function.
     private static func values(in given: ClientJSON?, for head: FunctionHead) -> [ClientJSON?]? {
         let values: [ClientJSON?]
         let count: Int
@@ -86,9 +88,9 @@ struct NamedQuery: Sendable {
         return "It takes \(forms.joined(separator: " or "))."
     }
 
-    /// The text from which SQL reads the value. nil for NULL.
+    /// Converts a JSON value to the text from which SQL reads it. Returns nil for NULL.
     ///
-    /// - Parameter type: nil if it is not known. A JSON array then stands for an array of SQL.
+    /// - Parameter type: the parameter's type, or nil if that is unknown. A JSON array then stands for an SQL array.
     static func argument(_ value: ClientJSON, as type: DataType?) -> String? {
         if value.kind == .null { return nil }
         if type == .json || type == .jsonb { return value.text }

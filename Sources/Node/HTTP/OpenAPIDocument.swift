@@ -13,7 +13,7 @@ enum OpenAPIDocument {
             in: answers, with: "\"x-needs\":\"\(route.value.rawValue)\",\"responses\":{\"401\":\(error),")
     }
 
-    /// Without what each route needs.
+    /// The document before each route's rule for access is added.
     private static let routes: String = """
         {"openapi":"3.1.0",
         "info":{"title":"Dataprism","version":"1","description":"Events in, queryable views out. Rows are NDJSON: integers and numerics as numbers with all digits, doubles as the shortest number that reads back (\\"NaN\\", \\"Infinity\\", \\"-Infinity\\" as strings), timestamps and intervals as PostgreSQL's text, NULL as null."},
@@ -45,7 +45,7 @@ enum OpenAPIDocument {
         "responses":{"rows":{"description":"One JSON object per row; statements without rows answer one object each with their result. With Accept: application/vnd.apache.arrow.stream, the rows come as a stream of Arrow.","headers":{"Dataprism-Epoch":{"schema":{"type":"string"}},"Dataprism-Frontier":{"description":"A token of a fixed size for what was read or written. If the request has this header with the value offsets, it spells out each partition's offset instead.","schema":{"type":"string"}},"Dataprism-Columns":{"description":"The column names, percent-encoded and separated by commas. Absent if longer than 4096 bytes.","schema":{"type":"string"}},"Dataprism-Notice":{"description":"A notice about the rows, percent-encoded, such as that a view lacks rows that have failed.","schema":{"type":"string"}},"Dataprism-Stale":{"description":"Tables that are loading or have stopped, and suspended views, percent-encoded and separated by commas. The rows show their last known state.","schema":{"type":"string"}},"Dataprism-Age":{"description":"Only while the cluster recovers: the seconds since this node last saw an epoch committed.","schema":{"type":"string"}},"Dataprism-Loading":{"description":"Those tables of Dataprism-Stale that their source is still loading or copying.","schema":{"type":"string"}}},"content":{"application/x-ndjson":{"schema":{}}}},"error":{"description":"What is wrong, and what to do.","content":{"application/json":{"schema":{"type":"object","required":["code","message"],"properties":{"code":{"type":"string"},"message":{"type":"string"},"position":{"type":"integer"},"hint":{"type":"string"}}}}}}}}}
         """
 
-    /// The operator's interface, whose routes describe themselves.
+    /// The paths of the admin API, whose routes describe themselves (``AdminRoute``).
     private static let admin = AdminRoutes.all.map(\.document).map { path, methods in
         "\"\(path)\":\(methods.text)"
     }.joined(separator: ",\n")

@@ -3,8 +3,9 @@ internal import Foundation
 internal import HTTPTypes
 internal import Hummingbird
 
-/// Refuses requests from web pages that may not use this node. Any page that a person visits could send statements.
-/// Browsers name the page's site (`Origin`, `Sec-Fetch-Site`). Other clients send no such header.
+/// Protects the node against cross-site requests. Without this check, any web page that a person visits could send
+/// statements to the node. Browsers name the page's site (`Origin`, `Sec-Fetch-Site`), while other clients send no such
+/// header and pass.
 struct OriginCheck: Sendable {
     /// The sites whose pages may use the node, as browsers write them.
     let allowed: Set<String>
@@ -18,7 +19,8 @@ struct OriginCheck: Sendable {
     private static let mode = HTTPField.Name("Sec-Fetch-Mode")
     private static let target = HTTPField.Name("Sec-Fetch-Dest")
 
-    /// An origin such as `https://app.example.com`, with the port unless it is the scheme's default.
+    /// Checks and normalises an origin such as `https://app.example.com`. The result has the port unless that is the
+    /// scheme's default.
     static func origin(_ text: String) throws(ConfigurationFailure) -> String {
         guard let parts = URLComponents(string: text.lowercased(), encodingInvalidCharacters: false),
             let scheme = parts.scheme, let host = parts.host, !host.isEmpty, host.utf8.allSatisfy({ $0 < 0x80 }),

@@ -1,6 +1,6 @@
 internal import Session
 
-/// How long ad-hoc queries took, and how much memory they held.
+/// Collects how long ad-hoc queries took and how much memory they held, for `/metrics`.
 final class QueryMetrics: Sendable {
     private struct State {
         var times = TimeHistogram()

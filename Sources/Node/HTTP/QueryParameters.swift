@@ -1,7 +1,8 @@
 internal import Foundation
 internal import Hummingbird
 
-/// The parameters of a query string, in order. A plus sign stands for a blank, as forms and most clients write it.
+/// The parameters of an HTTP request's query string, in order, with checked readers for the routes. A plus sign stands
+/// for a blank, as forms and most clients write it.
 struct QueryParameters: Sendable {
     let all: [(name: String, value: String)]
 
@@ -71,7 +72,7 @@ extension Request {
 }
 
 extension NodeRequestContext {
-    /// A percent-encoded name in the path.
+    /// Returns a parameter of the path, with its percent-encoding decoded.
     func name(_ parameter: String) throws -> String {
         let part = try parameters.require(parameter)
         guard part.utf8.contains(UInt8(ascii: "%")) else { return part }

@@ -1,7 +1,8 @@
 internal import HTTPTypes
 internal import Hummingbird
 
-/// Counts requests and their durations by route and status. There are few routes, whatever paths clients ask for.
+/// Counts HTTP requests and their durations by route and status, for `/metrics`. It uses routes and not paths, so
+/// clients cannot make the number of series grow.
 final class RequestMetrics: Sendable {
     private struct Key: Hashable {
         var route: String
@@ -33,7 +34,7 @@ struct RequestMetricsMiddleware: RouterMiddleware {
         let (metrics, began) = (metrics, ContinuousClock.now)
         var response = try await next(request, context)
         let status = response.status.code
-        // An answer of known length is complete by now, and events have no end.
+        // An answer of known length is complete by now, and a stream of events has no end to wait for.
         guard response.body.contentLength == nil, response.headers[.contentType] != "text/event-stream" else {
             metrics.record(context.endpointPath, status, ContinuousClock.now - began)
             return response

@@ -10,14 +10,14 @@ internal import Log
 internal import NIOCore
 internal import Session
 
-/// The answer to a request's statements: the rows of the last statement that has rows, or else one line for each
-/// statement.
+/// Collects the results of a request's statements, and turns them into the HTTP answer: the rows of the last statement
+/// that has rows, or else one line for each statement. Headers say which epoch the rows are from.
 struct RowsAnswer: Sendable {
     private var rows: Rows?
     private var style: TextStyle = TextStyle.standard
     private var lines: [String] = []
     private var epoch: Epoch?
-    /// What was read or written, and the same as the points that its token stands for.
+    /// The offsets that were read or written. `points` says the same in the short form from which the token is made.
     private var frontier: Frontier?
     private var points = Frontier()
     private var token: String?
@@ -31,7 +31,7 @@ struct RowsAnswer: Sendable {
     private static let epochHeader = HTTPField.Name("Dataprism-Epoch")
     /// Names stopped tables. The rows show their last known state.
     private static let staleHeader = HTTPField.Name("Dataprism-Stale")
-    /// During a recovery, it has the seconds for which the rows have been the newest.
+    /// During a recovery, this header has the seconds for which the rows have not advanced.
     private static let ageHeader = HTTPField.Name("Dataprism-Age")
     private static let loadingHeader = HTTPField.Name("Dataprism-Loading")
     /// Has the notice that comes with the rows, such as that a view lacks failed rows.
@@ -108,7 +108,7 @@ struct RowsAnswer: Sendable {
         let columns = names.map(Self.headerText).joined(separator: ",")
         if columns.utf8.count <= Self.columnsHeaderMax, let name = Self.columnsHeader { headers[name] = columns }
         if let notice, let name = Self.noticeHeader { headers[name] = Self.headerText(String(notice.prefix(500))) }
-        // One write instead of three.
+        // At most one row is sent as a whole body, which takes one write instead of three.
         if rows.count <= 1, deadline == nil, !rows.isStream {
             var buffer = ByteBuffer()
             while let batch = rows.next() { buffer.writeBytes(bytes(of: batch)) }

@@ -12,7 +12,7 @@ struct SignedPush {
     let webhook: Webhook
     private let claim: Webhook.Claim
 
-    /// nil if pushes to these tables need no signature.
+    /// Reads the signature's headers. Returns nil if pushes to these tables need no signature.
     init?(_ request: Request, to tables: [TableSchema]) throws(Failure) {
         guard let webhook: Webhook = Webhook(tables) else { return nil }
         self.webhook = webhook

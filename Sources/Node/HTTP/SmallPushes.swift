@@ -12,8 +12,8 @@ internal import Synchronization
 /// Combines small pushes into one append. The pushes to a topic that arrive while an append is being written form the
 /// next append.
 ///
-/// An append costs the node, the log and every operator about as much as a hundred records. Nobody waits for a group to
-/// fill: the first push is written at once.
+/// An append costs the node, the log and every operator about as much as a hundred records do. No push waits for a
+/// group to fill: the first push is written at once.
 final class SmallPushes: Sendable {
     enum Answer: Sendable {
         case stored(ByteBuffer)
@@ -28,7 +28,7 @@ final class SmallPushes: Sendable {
         /// The name that the sender gives itself.
         var origin: String?
         var loop: any EventLoop
-        /// It is called on the `loop`.
+        /// Receives the answer. It is called on `loop`.
         var answer: @Sendable (Answer) -> Void
     }
 
@@ -45,7 +45,7 @@ final class SmallPushes: Sendable {
             defer { waiting[topic, default: []].append(push) }
             return waiting[topic] == nil
         }
-        // A task of its own, so that a client that goes away does not cancel the records of others.
+        // The writing gets its own task, so that a client that goes away does not cancel the records of others.
         guard isFirst else { return }
         // A lone push stays on its connection's thread, except for the sync. Groups leave that thread to the sockets.
         Task(executorPreference: LoopExecutor(push.loop)) { [self] in
@@ -98,12 +98,14 @@ final class SmallPushes: Sendable {
                 $0.estimate(forecast, receipt, requests)
             }
         }
-        // The next group is written meanwhile, unless the forecast must see this one first.
+        // The next group is written while this one is answered, unless the forecast of late records must see this group
+        // first.
         let isAlone: Bool = group.count == 1 && waiting.withLock { $0[topic]?.isEmpty != false }
         if isAlone || receipt.tables.contains(where: { $0.lateTime != nil }) { answer() } else { Task { answer() } }
     }
 
-    /// nil unless the body is plain text with records, each of which goes to one partition.
+    /// Splits a push into records. Returns nil unless the body is plain text with records, each of which goes to one
+    /// partition.
     private func ingest(_ push: Push, _ tables: [TableSchema]) -> Ingest? {
         guard let table: TableSchema = tables.first, BodyEncoding(firstBytesOf: push.body) == nil,
             table.options["format"] == nil || runtime.connectors.formats.format(of: table).description.isText
@@ -143,7 +145,7 @@ final class SmallPushes: Sendable {
             })
     }
 
-    /// Wakes each loop once.
+    /// Delivers the answers, and wakes each event loop only once for that.
     private static func send(_ answers: [(push: Push, answer: Answer)]) {
         for same in Dictionary(grouping: answers, by: { ObjectIdentifier($0.push.loop) }).values {
             same[0].push.loop.execute { for (push, answer) in same { push.answer(answer) } }

@@ -2,9 +2,12 @@ internal import Commands
 internal import Foundation
 internal import Releases
 
+// Asks git which commit a pipeline's files come from, so that the history of definitions can record that commit with
+// each release.
+
 extension PipelineSource {
-    /// The commit of the git repository that the files are in, as the option `commit` of a release takes it. nil if they are
-    /// in none, or if git is not installed.
+    /// The commit's hash, with a suffix if the files have uncommitted edits, as the option `commit` of a release takes
+    /// it. It is nil if the files are in no repository, or if git is not installed.
     var gitCommit: String? {
         get throws {
             let place = URL(fileURLWithPath: path).resolvingSymlinksInPath()
@@ -25,12 +28,12 @@ extension PipelineSource {
         }
     }
 
-    /// What git prints. nil if it fails.
+    /// Runs git, and returns its output, or nil if it fails.
     private static func git(_ arguments: [String], in folder: String) -> String? {
         let process = Process()
         let output = Pipe()
         process.executableURL = URL(fileURLWithPath: "/usr/bin/env")
-        // It must neither write to the repository nor start the file monitor that its settings may name.
+        // Git must neither write to the repository nor start the file monitor that the repository's settings may name.
         process.arguments = ["git", "--no-optional-locks", "-c", "core.fsmonitor=false", "-C", folder] + arguments
         process.standardInput = FileHandle.nullDevice
         process.standardOutput = output

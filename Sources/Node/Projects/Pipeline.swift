@@ -10,7 +10,10 @@ internal import SQL
 internal import Session
 internal import SystemTables
 
-/// What a command may do to the deployed pipeline.
+// Checks a pipeline's SQL and deploys it, for the commands that start nodes with a file or a project: `dev`, `run` and
+// `cluster up`.
+
+/// The flags that say how far a command may change the deployed pipeline.
 struct ReplaceFlags: ParsableArguments {
     @Flag(help: "Release what was changed or removed in the file. Everything that depends on it follows.")
     var replace = false
@@ -21,7 +24,7 @@ struct ReplaceFlags: ParsableArguments {
 }
 
 /// The checked statements of a pipeline file or a project, ready to be deployed on a node or a cluster. A deployment is
-/// a release that asks no gate.
+/// a release that does not check the GATE rules.
 struct Pipeline: Sendable {
     let text: PipelineText
     private let draft: ReleaseDraft
@@ -48,7 +51,8 @@ struct Pipeline: Sendable {
                         continue
                     }
                 } catch {
-                    // Its cause may be an earlier mistake, such as one in its connection.
+                    // This error is thrown last, because its cause may be an earlier mistake, such as one in the
+                    // source's connection.
                     last = error
                 }
                 checked.statements.removeSubrange(place...)
@@ -99,7 +103,7 @@ struct Pipeline: Sendable {
     {
         let releaser: Releaser = Releaser(node.sessions, for: .node)
         let watch: EventWatch = node.runtime.watch(of: .catalog)
-        // The last process has begun it, and the driver completes it.
+        // An open automatic release was begun by the previous process, and the driver completes it.
         while let open: Release = await node.runtime.catalog().0.releases.open.first(where: \.isAutomatic) {
             if atStart, try await releaser.mayStart(draft, beside: open) { return (open, []) }
             try await watch.wait(within: .seconds(1))
@@ -113,7 +117,7 @@ struct Pipeline: Sendable {
                 \.id))
         if !draft.rebuilt.isEmpty {
             draft.prepare = { _, catalog in catalog.sharing = .nothing }
-            // After a restart, the old versions would run the new code.
+            // The old versions are not kept, because they would run the new code after a restart.
             draft.keep = 0
         }
         do {

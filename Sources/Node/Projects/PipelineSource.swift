@@ -3,6 +3,9 @@ internal import Commands
 internal import Foundation
 internal import SQL
 
+// The command-line arguments that choose a pipeline: the SQL file or the project, its environment and variables, and
+// the harmful effects that the user accepts. All commands that take a pipeline share them.
+
 struct VariableFlags: ParsableArguments {
     @Option(
         name: .customLong("var"),

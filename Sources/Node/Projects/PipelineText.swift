@@ -11,7 +11,8 @@ internal import Session
 struct PipelineText: Sendable {
     struct File: Sendable {
         let path: String
-        /// With the values of its variables. nil for a seed, whose statement nobody has written.
+        /// The file's text, with the values of its variables filled in. It is nil for a seed (a CSV file), whose
+        /// statement is generated.
         let text: String?
 
         /// The error, with its line and a mark under the place.
@@ -30,7 +31,7 @@ struct PipelineText: Sendable {
             return ErrorPosition(position, in: text)
         }
 
-        /// Errors of `body` are about this file.
+        /// Runs `body`, and reports its errors as errors in this file.
         func reading<Value>(_ body: () throws(SQLError) -> Value) throws(CommandFailure) -> Value {
             do { return try body() } catch { throw CommandFailure(describe(Problem(error), at: error.position)) }
         }
@@ -48,7 +49,7 @@ struct PipelineText: Sendable {
         }
     }
 
-    /// An error of the compiler, of this process's node, or of another.
+    /// An error about the SQL, from the compiler, from this process's node or from a remote node.
     struct Problem: Error {
         var code: String
         var message: String
@@ -56,7 +57,7 @@ struct PipelineText: Sendable {
         var detail: String?
         var hint: String?
 
-        /// What the message has in quotes.
+        /// The names that the message has in double quotes.
         var names: [String] {
             message.split(separator: "\"", omittingEmptySubsequences: false).enumerated().filter { $0.offset % 2 == 1 }
                 .map { String($0.element) }
@@ -66,7 +67,7 @@ struct PipelineText: Sendable {
     let path: String
     var name: PipelineName
     private(set) var text: String = ""
-    /// What its project and the flags agree to.
+    /// The release's options, with the effects that the project and the flags accept.
     var options = ReleaseOptions()
     /// See ``PipelineSource/gitCommit``.
     var commit: String?
@@ -75,7 +76,8 @@ struct PipelineText: Sendable {
     /// A project's statements, and where each begins in the text.
     private var parts: [(start: Int, statement: Statement)] = []
 
-    /// For a request. A node of 0.6.0 blocks harmful effects only with `consent`.
+    /// The query parameters of a release's request. `consent` is for nodes of 0.6.0, which block harmful effects only
+    /// with it.
     var parameters: [String: String?] {
         [
             "file": name.name, "consent": "true",
@@ -95,7 +97,8 @@ struct PipelineText: Sendable {
         }
     }
 
-    /// - Parameter forTests: whether a project's stand-ins count.
+    /// Reads and joins the files. With `forTests`, a project's stand-ins for tests replace the relations of the same
+    /// names.
     init(_ source: PipelineSource, forTests: Bool = false) throws {
         path = source.path
         options.accepted = source.accepted
@@ -196,7 +199,8 @@ struct PipelineText: Sendable {
         if let position: Int = problem.position, let part = parts.last(where: { $0.start <= position }) {
             return part.statement.describe(problem, at: position - part.start + 1)
         }
-        // The error of a rule begins with its text. Others name their relation.
+        // Without a position, the statement is guessed: a rule's error begins with the rule's text, and other errors
+        // name their relation.
         let statements: [Statement] = parts.map(\.statement)
         let meant: Statement? =
             statements.first { problem.message.hasPrefix($0.parsed.text + ":") }

@@ -7,12 +7,12 @@ internal import Foundation
 internal import Plugins
 internal import SQL
 
-/// `dev --watch`: releases a file or a project whenever it has changed.
+/// Implements `dev --watch`: it polls a pipeline's files, and releases the pipeline again whenever they have changed.
 struct PipelineWatch: Sendable {
     private let source: PipelineSource
     private let first: [String]?
 
-    /// Make it before the pipeline is read, so that no change is missed.
+    /// Create the watch before the pipeline is read, so that no change is missed.
     init(_ given: PipelineSource) {
         var source: PipelineSource = given
         // `--accept` is consent to the release at the start, and not to edits that come later.
@@ -21,7 +21,8 @@ struct PipelineWatch: Sendable {
         first = Self.stamps(of: source)
     }
 
-    /// They differ after each change. nil while a single file is missing, as when an editor saves it.
+    /// Returns texts that change whenever the pipeline's files change. Returns nil while a single file is missing, as
+    /// when an editor saves it.
     private static func stamps(of source: PipelineSource) -> [String]? {
         do {
             guard let project: Project = try source.project else { return [try TextFile.read(source.path)] }
@@ -47,7 +48,7 @@ struct PipelineWatch: Sendable {
             let texts: [String] = PluginLibrary.pythonTexts(paths)
             guard let now: [String] = Self.stamps(of: source).map({ $0 + texts }) else { continue }
             defer { seen = now }
-            // An editor or git may be in the middle of writing.
+            // The files must be the same twice in a row, because an editor or git may be in the middle of writing.
             guard now == seen, now != released else { continue }
             released = now
             var (event, message): (String, String) = ("released", "")
@@ -88,14 +89,15 @@ struct PipelineWatch: Sendable {
         }.joined()
     }
 
-    /// A project may have got its first plug-in since the start.
+    /// Returns the paths of the plug-ins. They are looked up again, because a project may have got its first plug-in
+    /// since the start.
     private func plugins(of node: NodeAssembly) -> [String] {
         do { return PluginFlags.paths(node.settings.plugins, with: try source.project) } catch {
             return node.settings.plugins
         }
     }
 
-    /// Returns what to tell the user.
+    /// Releases the pipeline, and returns the message for the user.
     private func release(_ node: NodeAssembly, force: Bool, edited: Set<String>) async throws -> String {
         let pipeline: Pipeline = try Pipeline(PipelineText(source))
         let title: String = source.isProject ? pipeline.text.name.name : source.path

@@ -10,12 +10,13 @@ internal import Session
 /// A CSV file with reference data in a project's folder `seeds`. It becomes a materialized view of constants, so
 /// releases treat it like any other view.
 enum Seed {
-    /// `regions`, or `sales.regions`.
+    /// Returns the name of a seed's view, such as `regions` or `sales.regions`.
     static func name(_ path: String) -> String {
         ((path as NSString).lastPathComponent as NSString).deletingPathExtension
     }
 
-    /// - Parameter types: those that are not to be inferred, by column.
+    /// Returns the statement that creates the seed's view. `types` has the types that are given and not inferred, by
+    /// column.
     static func statement(_ path: String, types: [String: String]) throws -> String {
         let size: Int = try CaseFile.contents(of: path).count
         guard size <= SQLSession.textBytesMax else {
@@ -26,7 +27,7 @@ enum Seed {
         let (columns, rows): ([ColumnSchema], [String]) = try read(path, asText: Set(types.keys))
         let names: [String] = columns.map { SQLText.identifier($0.name) }
         let list: [String] = zip(names, columns).map { "\($0)::\(types[$1.name] ?? $1.typeName) AS \($0)" }
-        // Sorted, so that moving a line is no change.
+        // The rows are sorted, so that moving a line in the file does not change the view.
         let values: [String] = rows.isEmpty ? [names.map { _ in "NULL" }.joined(separator: ",")] : rows.sorted()
         let view: [String] = name(path).split(separator: ".").map { SQLText.typed(ColumnName.folded(String($0))) }
         return """
@@ -36,7 +37,7 @@ enum Seed {
             """
     }
 
-    /// Each row is a list of literals.
+    /// Reads the file's columns, and each row as a comma-separated list of SQL literals.
     private static func read(_ path: String, asText: Set<String>) throws -> ([ColumnSchema], [String]) {
         do {
             guard

@@ -7,13 +7,14 @@ internal import NIOSSL
 internal import Postgres
 internal import Synchronization
 
-/// The certificate and key that a node shows to clients, and the authority of theirs. The files may change while the node
-/// runs. New connections use the newest valid ones, and open connections go on.
+/// Loads the files for TLS with clients: the node's certificate and key, and the authority that signs clients'
+/// certificates. The files may be replaced while the node runs. New connections then use the newest valid files, and
+/// open connections go on.
 final class HTTPSFiles: Sendable {
     struct Paths: Sendable {
         var certificate: String
         var key: String
-        /// nil if clients cannot log in with certificates.
+        /// The authority's file, or nil if clients cannot log in with certificates.
         var clientAuthority: String?
     }
 
@@ -62,7 +63,8 @@ final class HTTPSFiles: Sendable {
         configuration.minimumTLSVersion = .tlsv12
         configuration.cipherSuites = "ECDHE+AESGCM:ECDHE+CHACHA20"
         configuration.applicationProtocols = ["http/1.1"]
-        // Few clients answer the end of a connection, and a node that stops waits for all.
+        // The timeout is short, because few clients answer TLS's closing message, and a stopping node waits for all
+        // connections.
         configuration.shutdownTimeout = .seconds(2)
         configuration.trustRoots = .certificates(try content.clientAuthority?.certificates() ?? [])
         if let authority: PEMFile = content.clientAuthority {
@@ -87,13 +89,14 @@ final class HTTPSFiles: Sendable {
         }
     }
 
-    /// Follows the files.
+    /// Returns the job that reloads the files when they change.
     func job(_ logger: Logger) -> some Job {
         StatefulJob<Result<Content, ConfigurationFailure>?>(nil) { [self] before in
             let found: Result<Content, ConfigurationFailure> = Result { () throws(ConfigurationFailure) in
                 try Content(paths)
             }
-            // A look may catch a file half written, or the new key beside the old certificate.
+            // Two reads in a row must agree, because a read may catch a file half written, or the new key beside the
+            // old certificate.
             guard found == exchange(&before, with: found) else { return .after(Self.interval) }
             do throws(ConfigurationFailure) {
                 let content: Content = try found.get()

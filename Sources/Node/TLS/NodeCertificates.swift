@@ -11,7 +11,7 @@ struct NodeCertificates: Sendable {
 
     private static let warningInterval: Duration = .seconds(6 * 3600)
 
-    /// nil for a node without TLS.
+    /// Returns nil for a node without TLS.
     init?(_ settings: NodeSettings) {
         (https, cluster) = (settings.https, settings.cluster?.tls)
         if https == nil, cluster == nil { return nil }

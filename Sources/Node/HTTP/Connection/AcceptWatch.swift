@@ -35,7 +35,8 @@ final class AcceptWatch: ChannelOutboundHandler {
 
     func handlerRemoved(context: ChannelHandlerContext) { retry?.cancel() }
 
-    /// The kernel gives out the lowest free number, so at least that many are open.
+    /// The lowest free descriptor number. The kernel gives out the lowest number first, so at least that many files are
+    /// open.
     private static var nextDescriptor: Int {
         let descriptor: Int32 = Glibc.open("/dev/null", O_RDONLY | O_CLOEXEC)
         guard descriptor >= 0 else { return errno == EMFILE || errno == ENFILE ? .max : 0 }

@@ -3,7 +3,8 @@ internal import Logging
 internal import NIOCore
 internal import NIOSSL
 
-/// Sets up a client's connection: who is at the other end, TLS, the node's own handlers, and HTTP.
+/// Sets up each HTTP connection that the server accepts: it notes the client's address, and installs the handlers for
+/// TLS, for the node's own guards and fast path, and for HTTP.
 struct ClientChannel: ServerChildChannel {
     struct Value: ServerChildChannelValue {
         let http: HTTP1Channel.Value

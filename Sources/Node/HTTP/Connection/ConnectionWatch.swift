@@ -4,7 +4,7 @@ internal import NIOHTTP1
 /// Guards a connection against slow clients. Headers must arrive in time and answers must be taken. It also skips
 /// bodies that nobody will read.
 ///
-/// It sits between the decoder and the server's own handlers, which only see whole requests.
+/// This handler sits between the HTTP decoder and the server's own handlers, which only see whole requests.
 final class ConnectionWatch: ChannelDuplexHandler, RemovableChannelHandler {
     typealias InboundIn = HTTPServerRequestPart
     typealias InboundOut = HTTPServerRequestPart
@@ -60,8 +60,8 @@ final class ConnectionWatch: ChannelDuplexHandler, RemovableChannelHandler {
     private var isBodySmall = false
     private var bodyLimit: Scheduled<Void>?
 
-    /// Whether the connection watches the time of such a body. A small one nearly always comes with its header, and only
-    /// the connection can see that it needs no timer then.
+    /// Whether this handler, and not ``BodyReader``, enforces the time limit for a body of this length. A small body
+    /// nearly always arrives with its header, and only this handler can see that no timer is needed then.
     static func timesBody(of length: Int?) -> Bool { length.map { $0 <= 4096 } ?? false }
 
     init(_ limits: Limits = Limits()) { self.limits = limits }
@@ -138,7 +138,7 @@ final class ConnectionWatch: ChannelDuplexHandler, RemovableChannelHandler {
                     .statement("header_too_large", 431),
                     "the request's header has more than \(HTTPServer.headerBytesMax) bytes"), context)
         }
-        // This also matters here: a body that is still being read must not look complete.
+        // The error is passed on in any case, because a body that is still being read must not look complete.
         context.fireErrorCaught(error)
     }
 
@@ -169,9 +169,9 @@ final class ConnectionWatch: ChannelDuplexHandler, RemovableChannelHandler {
         context.fireUserInboundEventTriggered(event)
     }
 
-    /// Finds out whether the client has gone. One that closed only its own side still waits for the answer, and both
-    /// look the same until something is sent. So this sends an interim answer: it does no harm to a waiting client, and
-    /// fails for one that has gone.
+    /// Finds out whether the client has gone. A client that has only closed its sending side still waits for the
+    /// answer, and the two cases look the same until something is sent. So this sends an interim answer, which does no
+    /// harm to a waiting client, and fails if the client has gone.
     private func probe(_ context: ChannelHandlerContext) {
         guard unanswered > 0, understandsInterim, context.channel.isActive else { return }
         sendContinue(context)
@@ -273,7 +273,8 @@ final class ConnectionWatch: ChannelDuplexHandler, RemovableChannelHandler {
     }
 }
 
-/// Puts a ``ConnectionWatch`` and a ``PushShortcut`` at the right place in the pipeline. Only the pipeline knows that place.
+/// Puts a ``ConnectionWatch`` and a ``PushShortcut`` directly behind the HTTP decoder. This takes a handler, because
+/// only the finished pipeline knows that place.
 final class ConnectionWatchInstaller: ChannelInboundHandler, RemovableChannelHandler {
     typealias InboundIn = NIOAny
 

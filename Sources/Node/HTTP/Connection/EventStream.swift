@@ -11,14 +11,13 @@ internal import ServiceLifecycle
 internal import Session
 internal import Synchronization
 
-/// Sends a subscription as server-sent events, one for each epoch.
-///
-/// While the client keeps up, its connection's thread writes the bytes that all subscribers share, and no task wakes up.
-/// A task takes over for large changes, full sockets and the end.
-// SAFETY: only the connection's event loop touches the variables.
 /// Sends a subscription to an HTTP client as server-sent events, one event for each epoch.
+///
+/// While the client keeps up, the connection's event loop writes the bytes that all subscribers share, and no task
+/// wakes up. A task takes over for large changes, for full sockets and for the stream's end.
+// SAFETY: only the connection's event loop touches the variables.
 final class EventStream: @unchecked Sendable {
-    /// For each event loop, the streams that have updates. One job serves them all.
+    /// Keeps a queue of the streams that have updates for each event loop, so that one job on the loop serves them all.
     private final class Loops: Sendable {
         private let lines: Mutex<[ObjectIdentifier: Line]> = Mutex([:])
 
@@ -47,7 +46,7 @@ final class EventStream: @unchecked Sendable {
             if isFirst { loop.execute { self.deliver(self.due.withLock { exchange(&$0, with: []) }[...]) } }
         }
 
-        /// The loop's other connections get their turn in between.
+        /// Delivers in rounds, so that the loop's other connections get their turn in between.
         private func deliver(_ streams: ArraySlice<EventStream>) {
             for stream in streams.prefix(Self.streamsPerRound) { stream.deliver() }
             guard streams.count > Self.streamsPerRound else { return }
@@ -55,7 +54,8 @@ final class EventStream: @unchecked Sendable {
         }
     }
 
-    /// Stands before the HTTP handlers, and drops what the client still sends. The stream lives as long as this handler.
+    /// A handler in front of the HTTP handlers, which drops whatever the client still sends. The stream lives as long
+    /// as this handler.
     private final class InputWatch: ChannelInboundHandler {
         typealias InboundIn = NIOAny
 
@@ -176,7 +176,7 @@ final class EventStream: @unchecked Sendable {
         try await send(Self.chunk(Self.end(of: event)))
     }
 
-    /// Returns when the socket has taken it.
+    /// Writes the bytes, and returns when the socket has taken them.
     private func send(_ bytes: ByteBuffer) async throws {
         let promise: EventLoopPromise<Void> = channel.eventLoop.makePromise()
         channel.eventLoop.execute {
@@ -202,7 +202,8 @@ final class EventStream: @unchecked Sendable {
         deliver()
     }
 
-    /// A client that has gone looks like one that only sends no more. A comment tells them apart, because it fails for the first.
+    /// Sends an SSE comment to find out whether the client has gone. The write fails for such a client, but not for one
+    /// that has only closed its sending side.
     private func probe() {
         guard isDirect else { return }
         write(Self.chunk(":\n\n".utf8), nil)
@@ -220,7 +221,7 @@ final class EventStream: @unchecked Sendable {
             }
             guard subscription.hasUpdates else { return }
         } catch {
-            // The task gets the same error.
+            // The task below gets the same error, and reports it.
         }
         isDirect = false
         Task {
@@ -241,7 +242,8 @@ final class EventStream: @unchecked Sendable {
 
     // MARK: Events
 
-    /// A small event. Its rows are shared with other subscribers, and what surrounds them is its own.
+    /// Returns the chunks of a small event. The chunk with the rows is shared with other subscribers, while the chunks
+    /// around it are this subscriber's own.
     private static func chunks(of event: Subscription.LiveEvent) -> [ByteBuffer] {
         let changes: LiveChanges = event.update.changes
         guard !changes.isEmpty else { return [chunk(start(of: event) + end(of: event))] }
@@ -249,7 +251,7 @@ final class EventStream: @unchecked Sendable {
         return [chunk(start(of: event)), rows.bytes, chunk(end(of: event))]
     }
 
-    /// An event's data is one JSON object, with a line for each row.
+    /// Returns the text before an event's rows. The event's data is one JSON object, with a line for each row.
     private static func start(of event: Subscription.LiveEvent) -> [UInt8] {
         let reset: String = event.update.isReset ? "\"reset\":true," : ""
         let stale: String = event.update.isStale ? "\"stale\":true," : ""
@@ -257,12 +259,12 @@ final class EventStream: @unchecked Sendable {
         return Array("data: {\"epoch\":\(event.epoch),\(reset)\(stale)\(position)\"changes\":[".utf8)
     }
 
-    /// The token comes last.
+    /// Returns the text behind an event's rows, which ends with the token for resuming.
     private static func end(of event: Subscription.LiveEvent) -> [UInt8] {
         Array("]}\nid: \(event.update.token)\n\n".utf8)
     }
 
-    /// The server sends every answer without a length in chunks.
+    /// Frames the bytes as an HTTP chunk. The server uses chunked encoding for every answer without a length.
     private static func chunk(_ bytes: some Collection<UInt8>) -> ByteBuffer {
         var chunk: ByteBuffer = ByteBuffer(string: String(bytes.count, radix: 16) + "\r\n")
         chunk.writeBytes(bytes)

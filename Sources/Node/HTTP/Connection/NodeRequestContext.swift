@@ -1,12 +1,13 @@
 internal import Hummingbird
 internal import NIOCore
 
-/// Gives a handler the request's connection.
+/// The context that the router passes to each middleware and route: the request's connection, the client's address, and
+/// the client's log-in.
 struct NodeRequestContext: RequestContext {
     var coreContext: CoreRequestContextStorage
     let channel: any Channel
     var peer: ClientPeer
-    /// ``GateMiddleware`` sets it.
+    /// The client's log-in, which ``GateMiddleware`` sets.
     var admission: Admission?
 
     init(source: ApplicationRequestContextSource) {

@@ -7,7 +7,8 @@ internal import NIOHTTP1
 /// A fast path for small, plain pushes: it hands them from the connection straight to ``SmallPushes``. The usual path
 /// through the server's tasks and routes costs several times as much as the push itself.
 ///
-/// It refuses nothing. A request with anything that a middleware or the route would look at takes the long way.
+/// This handler refuses nothing. A request with anything that a middleware or the route would have to examine takes the
+/// usual path.
 final class PushShortcut: ChannelDuplexHandler, RemovableChannelHandler {
     typealias InboundIn = HTTPServerRequestPart
     typealias InboundOut = HTTPServerRequestPart
@@ -36,7 +37,7 @@ final class PushShortcut: ChannelDuplexHandler, RemovableChannelHandler {
         case writing(Request)
     }
 
-    /// What has come in behind a push that is being written.
+    /// Input that has arrived behind a push that is being written.
     private enum Held {
         case part(HTTPServerRequestPart)
         case event(Any)
@@ -48,7 +49,8 @@ final class PushShortcut: ChannelDuplexHandler, RemovableChannelHandler {
         "transfer-encoding",
         "upgrade",
     ]
-    /// One request in this time takes the long way, so that the server does not take the connection for idle.
+    /// At least one request in this interval takes the usual path, so that the server does not close the connection as
+    /// idle.
     private static let showingInterval: TimeAmount = .seconds(10)
 
     private let way: Shared
@@ -56,7 +58,7 @@ final class PushShortcut: ChannelDuplexHandler, RemovableChannelHandler {
     private var state: State = .passing
     private var held: CircularBuffer<Held> = []
     private var wantsRead: Bool = false
-    /// Requests on the long way that are not fully answered. A push must not overtake them.
+    /// The number of requests on the usual path that are not fully answered. A push must not overtake them.
     private var passed: Int = 0
     private var lastPassed: NIODeadline = .now()
     private var isQuiescing: Bool = false
@@ -111,7 +113,7 @@ final class PushShortcut: ChannelDuplexHandler, RemovableChannelHandler {
         }
     }
 
-    /// Sends what has come of a request the long way.
+    /// Passes the part of a request that has arrived on to the usual path.
     private func pass(_ request: Request, _ context: ChannelHandlerContext) {
         passed += 1
         lastPassed = .now()
@@ -121,13 +123,13 @@ final class PushShortcut: ChannelDuplexHandler, RemovableChannelHandler {
         }
     }
 
-    /// Whether the client may also delete rows. nil unless the route has let it push to this topic.
+    /// Returns whether the client may also delete rows, or nil unless the route has already let it push to this topic.
     private func permission(_ head: HTTPRequestHead, _ topic: String) -> Bool? {
         way.gate.known(head.headers.first(name: "authorization"), connection.peer(of: head.headers), connection)
             .flatMap { $0.rights == nil ? true : $0.pushes[topic] }
     }
 
-    /// Takes off a query that has nothing but an origin without escapes.
+    /// Splits off the URI's query if that consists only of an `origin` without escapes.
     private static func split(_ uri: String) -> (path: Substring, origin: String?) {
         let query: String = "?origin="
         guard let mark: String.Index = uri.utf8.firstIndex(of: UInt8(ascii: "?")),

@@ -3,6 +3,9 @@ internal import NIOCore
 internal import NIOSSL
 internal import NIOTLS
 
+// The two channel handlers that surround the TLS handler on the HTTP port. One answers clients that forgot to use
+// https, and the other limits the handshake's time and notes the client's certificate.
+
 /// A channel handler in front of TLS. If a client speaks plain HTTP to a TLS port, it answers that the client must use
 /// https.
 final class PlainRequestGuard: ChannelInboundHandler {
@@ -24,7 +27,8 @@ final class PlainRequestGuard: ChannelInboundHandler {
         if isPlain != true { context.fireChannelRead(data) }
     }
 
-    /// The rest of the request is read and dropped. A socket that is closed with unread bytes would lose the answer.
+    /// Answers with an error. The rest of the request is read and dropped, because a socket that is closed with unread
+    /// bytes would lose the answer.
     private func refuse(_ context: ChannelHandlerContext) {
         let failure: Failure = Failure(
             .statement("tls_required", 400), "this node speaks TLS; write https:// in its URL")
@@ -38,8 +42,8 @@ final class PlainRequestGuard: ChannelInboundHandler {
     }
 }
 
-/// Stands behind TLS. It limits the time of the handshake, notes the client's certificate, and lets the connection end as
-/// a plain one does.
+/// A channel handler behind TLS. It limits the time of the handshake, notes the client's certificate, and lets the
+/// connection end as a plain connection does.
 final class HandshakeWatch: ChannelDuplexHandler {
     typealias InboundIn = ByteBuffer
     typealias OutboundIn = ByteBuffer
@@ -61,7 +65,8 @@ final class HandshakeWatch: ChannelDuplexHandler {
         if case .handshakeCompleted? = event as? TLSUserEvent {
             limit?.cancel()
             do {
-                // A client is only asked for one if there is an authority, and one that does not verify ends the handshake.
+                // A client is asked for a certificate only if an authority is set, and a certificate that does not
+                // verify ends the handshake. So this one is valid.
                 if let shown: NIOSSLCertificate = try context.pipeline.syncOperations.nioSSL_peerCertificate(),
                     let name: String = Certificate(der: try shown.toDERBytes())?.commonName
                 {

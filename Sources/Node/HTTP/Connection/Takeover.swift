@@ -3,8 +3,9 @@ internal import NIOHTTP1
 
 /// Takes a connection away from the HTTP server, for an answer that never ends.
 ///
-/// The server's task for a connection holds about 20 kB, which is as much as all else that a subscriber needs. That task ends
-/// when an answer's body throws. The server then closes the connection, and this handler keeps it from doing so.
+/// The server's task for a connection holds about 20 kB, which is as much as everything else that a subscriber needs.
+/// That task ends when an answer's body throws. The server would then close the connection, and this handler prevents
+/// that.
 final class Takeover: ChannelOutboundHandler, RemovableChannelHandler, Sendable {
     typealias OutboundIn = NIOAny
 
@@ -14,7 +15,8 @@ final class Takeover: ChannelOutboundHandler, RemovableChannelHandler, Sendable 
 
     private init(_ begin: @escaping @Sendable () -> Void) { self.begin = begin }
 
-    /// Call it in an answer's body, and let it throw. The server reads no more, so a handler before its own must ask for reads.
+    /// Takes the connection over. Call this in an answer's body, and let its error propagate. The server stops reading,
+    /// so a handler in front of the server's handlers must ask for reads.
     ///
     /// - Parameter begin: is called on the event loop once the server's task has ended.
     static func take(_ channel: any Channel, then begin: @escaping @Sendable () -> Void) async throws -> Never {
@@ -27,7 +29,7 @@ final class Takeover: ChannelOutboundHandler, RemovableChannelHandler, Sendable 
         throw TakenOver()
     }
 
-    /// Call it when the server's task for a connection has ended.
+    /// Completes a takeover, if one was begun. Call this when the server's task for the connection has ended.
     static func complete(on channel: any Channel) {
         channel.pipeline.handler(type: Takeover.self).whenSuccess { takeover in
             channel.pipeline.syncOperations.removeHandler(takeover).whenSuccess(takeover.begin)

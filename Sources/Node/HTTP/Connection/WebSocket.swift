@@ -8,8 +8,8 @@ internal import NIOWebSocket
 
 /// The node's end of a WebSocket (RFC 6455) that carries text messages.
 ///
-/// It stands before the HTTP handlers of the connection that it takes over. They see no further input, and their
-/// output is dropped. ``ConnectionWatch`` still closes the connection of a client that takes no bytes.
+/// This handler stands in front of the HTTP handlers of the connection that it takes over. Those see no further input,
+/// and their output is dropped. ``ConnectionWatch`` still closes the connection of a client that takes no bytes.
 // SAFETY: only the connection's event loop touches the variables.
 final class WebSocket: ChannelDuplexHandler, @unchecked Sendable {
     typealias InboundIn = WebSocketFrame
@@ -26,7 +26,7 @@ final class WebSocket: ChannelDuplexHandler, @unchecked Sendable {
     private static let closingTime: TimeAmount = .seconds(1)
 
     let channel: any Channel
-    /// Ends when the connection does. Call ``acknowledge()`` for each message.
+    /// The client's messages. The stream ends with the connection. Call ``acknowledge()`` for each message.
     let messages: AsyncStream<[UInt8]>
     /// Called when the socket has room again.
     var onWritable: (() -> Void)?
@@ -78,7 +78,7 @@ final class WebSocket: ChannelDuplexHandler, @unchecked Sendable {
         for handler in handlers { try pipeline.addHandler(handler, position: .before(http.handler)) }
     }
 
-    /// Shows the client that the server has read its key.
+    /// Returns the value of Sec-WebSocket-Accept, which shows the client that the server has read its key.
     private static func proof(of key: String) -> String {
         let text = [UInt8]((key + "258EAFA5-E914-47DA-95CA-C5AB0DC85B11").utf8)
         var hash = [UInt8](repeating: 0, count: 20)
@@ -119,7 +119,7 @@ final class WebSocket: ChannelDuplexHandler, @unchecked Sendable {
 
     /// Asks the client for a heartbeat. Returns how many of the earlier pings it has left unanswered.
     func ping() -> Int {
-        // Its answer could not be read meanwhile, or the ping would wait behind a large message.
+        // No ping is sent while its answer could not be read, or while it would wait behind a large message.
         guard !isReadHeld, channel.isWritable else { return 0 }
         write(WebSocketFrame(fin: true, opcode: .ping, data: ByteBuffer()))
         rowOutput?.flush()
@@ -135,7 +135,8 @@ final class WebSocket: ChannelDuplexHandler, @unchecked Sendable {
 
     func stop() { end(with: Failure(.notReady, "the node is stopping")) }
 
-    /// The connection stays open for a moment, because a socket that is closed with unread bytes loses its last ones.
+    /// Sends the closing frame. The connection stays open for a moment, because a socket that is closed with unread
+    /// bytes loses the last bytes that it was to send.
     private func close(_ code: WebSocketErrorCode) {
         guard isOpen else { return }
         var data = ByteBuffer()
@@ -195,7 +196,7 @@ final class WebSocket: ChannelDuplexHandler, @unchecked Sendable {
         }
     }
 
-    /// The HTTP handlers would wait for the rest of a request.
+    /// The event is not passed on, because the HTTP handlers would then wait for the rest of a request.
     func channelReadComplete(context: ChannelHandlerContext) { readOn() }
 
     func channelWritabilityChanged(context: ChannelHandlerContext) {

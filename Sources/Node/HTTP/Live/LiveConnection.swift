@@ -17,7 +17,8 @@ struct LiveConnection {
     /// A subscription or a wait.
     private struct Request: Sendable {
         var hasSQL: Bool = false
-        /// Set until a subscription has its first rows, or a wait is answered. It is cancelled when the request is removed.
+        /// The task that runs until a subscription has its first rows, or a wait is answered. It is cancelled when the
+        /// request is removed.
         var task: Task<Void, Never>?
         /// Only a wait has a signal. It is notified when another request has begun or ended.
         var signal: AsyncSignal?
@@ -30,7 +31,7 @@ struct LiveConnection {
     private let connection: ClientConnection?
     /// The open requests, by the ids that the client has chosen.
     private let requests: Mutexed<[Int: Request]>
-    /// nil until the first log-in.
+    /// The client and its group of live queries. This is nil until the first log-in.
     private var login: (client: Client, group: LiveGroup)?
 
     init(_ socket: WebSocket, from peer: ClientPeer, on connection: ClientConnection?, _ route: LiveRoutes) {
@@ -67,8 +68,8 @@ struct LiveConnection {
         login?.group.close(SessionError(CoordinationError(.stopped, "the client has gone")))
     }
 
-    /// The connection after this message. A task keeps the stack of its deepest call until it ends, so each message
-    /// gets a task of its own, and the connection's task stays small.
+    /// Carries out one message, and returns the connection's new state. A task keeps the stack of its deepest call
+    /// until it ends, so each message gets its own task, and the connection's task stays small.
     private func carryingOut(_ message: [UInt8]) async -> Result<LiveConnection, Failure> {
         await Task {
             var next: LiveConnection = self
@@ -113,7 +114,8 @@ struct LiveConnection {
             }
             admission = try await gate.admit("Bearer " + token, peer, connection, acceptsOldRights: false)
         }
-        // If the role of any other client becomes NOSQL, that client has no more rights, and its connection ends.
+        // Only a client that is NOSQL now gets this mark. If another client's role becomes NOSQL later, that client
+        // loses its rights, and its connection ends.
         admission.client.callsNamedQuery = admission.rights?.sendsNoSQL == true
         admission = admission.withStoredFacts(route.runtime.lastPolicy)
         let client: Client = admission.client
@@ -167,7 +169,8 @@ struct LiveConnection {
         requests.with { requests in
             guard !Task.isCancelled else { return false }
             if keepsID { requests[id]?.task = nil } else { requests[id] = nil }
-            // The client must know of the failure before a wait ends that has left this subscription out.
+            // The failure is sent first: the client must know of it before the end of a wait that has left this
+            // subscription out.
             if let failure { sender.send(failure.message(about: id)) }
             for request in requests.values { request.signal?.notify() }
             return true
@@ -213,7 +216,8 @@ struct LiveConnection {
     {
         switch subscribe.query {
         case .named(let name):
-            // The group learns of the first user a moment later. Until then, no error may tell of a function.
+            // The group learns only a moment later that the first user was created. Until then, no error may reveal
+            // whether a function exists.
             if client.identity == .anyone, try await !route.gate.confirmOpen(acceptsOldRights: false) {
                 throw await route.gate.refusal(peer, "", "the node now asks for a log-in", hint: "Send a token.")
             }

@@ -4,6 +4,9 @@ internal import Log
 internal import NIOCore
 internal import Session
 
+// The JSON messages of the WebSocket at `/live`: this file parses the client's commands, and encodes the node's errors
+// and batches of changes.
+
 /// A message that a client sends to `/live`. docs/live-protocol.md describes them all.
 enum LiveCommand {
     enum Query {
@@ -20,11 +23,11 @@ enum LiveCommand {
         let waitFor: String?
     }
 
-    /// nil for a node that asks for no log-in.
+    /// The token is nil if the node asks for no log-in.
     case logIn(token: String?)
     case subscribe(Subscribe)
     case unsubscribe(id: Int)
-    /// nil waits for all that the sources' databases have committed.
+    /// Without a position, the wait covers everything that the sources' databases have committed.
     case wait(id: Int, position: String?)
 
     private static let fields: [String: Set<String>] = [
@@ -32,7 +35,7 @@ enum LiveCommand {
         "unsubscribe": ["id"], "wait": ["id", "wait_for"],
     ]
 
-    /// No error quotes a value, because that may be a token.
+    /// Parses a message. No error quotes a value, because the value may be a token.
     init(_ bytes: [UInt8]) throws(Failure) {
         func refusal(_ message: String) -> Failure { Failure(.badRequest("message"), message) }
         guard var members: [String: ClientJSON] = try ClientJSON(bytes, of: "the message").members,
@@ -76,12 +79,13 @@ extension Failure {
         return ByteBuffer(string: (head + fields).text)
     }
 
-    /// With the status that it would have over HTTP. That tells a client whether to try again.
+    /// The failure's fields, with the status that it would have over HTTP. The status tells a client whether to try
+    /// again.
     fileprivate var fields: JSON { ["status": JSON(status)] + json }
 }
 
 extension LiveBatch {
-    /// The parts of its message. All subscribers of a query share the part with its rows.
+    /// The parts of the batch's message. All subscribers of a query share the part with that query's rows.
     var message: [ByteBuffer] {
         var text: String = "{\"type\":\"changes\",\"epoch\":\(epoch)"
         if let position { text += ",\"position\":" + JSON(position).text }
@@ -105,7 +109,7 @@ extension LiveBatch {
     }
 }
 
-/// The fields of an update that have its rows. They begin with a comma.
+/// The JSON fields that hold an update's rows. The text begins with a comma.
 private struct RowFields: Sendable {
     let bytes: ByteBuffer
 

@@ -2,8 +2,8 @@ internal import Commands
 internal import NIOCore
 internal import Session
 
-/// Sends the batches of a connection's live queries, as fast as its client takes them. It also ends the connections of
-/// clients that do not log in, or have gone.
+/// The sending side of a WebSocket at `/live`. It sends the changes of the connection's live queries as fast as the
+/// client takes them. It also ends the connections of clients that do not log in, or have gone.
 ///
 /// Small batches are written by the connection's thread, so no task wakes up for them.
 // SAFETY: only the connection's event loop touches the variables.
@@ -19,7 +19,7 @@ final class LiveSender: @unchecked Sendable {
     /// Called with the ids of subscriptions that have failed, before the client learns of them.
     private let forget: @Sendable ([Int]) -> Void
     private var group: LiveGroup?
-    /// Whether the log-in no longer counts, for a reason that the group cannot see.
+    /// Returns a failure if the log-in has lapsed for a reason that the group cannot see.
     private var lapse: @Sendable () -> Failure? = { nil }
     private var timer: Scheduled<Void>?
     private var hasSent: Bool = false
@@ -38,7 +38,8 @@ final class LiveSender: @unchecked Sendable {
         }
     }
 
-    /// Call it with the first message. The check of a token may take longer than a client may.
+    /// Ends the time limit for the log-in. Call this as soon as the first message arrives, because checking the token
+    /// may take longer than that limit.
     func stopAwaitingLogIn() { onLoop { $0.beatLater() } }
 
     /// Sends the group's batches from now on.

@@ -4,11 +4,12 @@ internal import Foundation
 internal import HTTPTypes
 internal import Hummingbird
 
-/// A route of the operator's interface: what it does, and what the OpenAPI document says of it.
+/// One route of the admin API (`/admin/v1`), with both its handler and its entry in the OpenAPI document. The two are
+/// declared together so that they cannot drift apart.
 struct AdminRoute: Sendable {
     typealias Handler = @Sendable (AdminRoutes, Request, NodeRequestContext) async throws -> Response
 
-    /// A parameter behind the `?`. Those in the path are required texts.
+    /// A query parameter. Parameters in the path are not listed, because they are always required texts.
     struct Parameter: Sendable {
         let name: String
         var isRequired = false
@@ -28,11 +29,11 @@ struct AdminRoute: Sendable {
     let id: String
     let summary: String
     var parameters: [Parameter] = []
-    /// What a success means.
+    /// The description of a successful answer.
     let answer: String
-    /// The answer's one field, which has a list; nil for another object.
+    /// The name of the answer's only field, if the answer is a list. It is nil for any other object.
     var lines: String?
-    /// Whether the body of the request is a file, or that of the answer.
+    /// Whether the request's body is a file, and whether the answer's body is a file.
     var takesFile = false
     var givesFile = false
     /// Whether the body of the request is SQL.
@@ -45,7 +46,7 @@ struct AdminRoute: Sendable {
     static let prefix = "/admin/v1/"
     static let fileType = "application/octet-stream"
 
-    /// Shows something, and takes no parameters: `GET /admin/v1/<id>`.
+    /// Makes a route that shows something and takes no parameters: `GET /admin/v1/<id>`.
     static func show<Value: Encodable & Sendable>(
         _ id: String, _ summary: String, lines: String? = nil, answer: String,
         _ value: @escaping @Sendable (AdminRoutes) async throws -> Value
@@ -60,7 +61,7 @@ struct AdminRoute: Sendable {
         }
     }
 
-    /// Does something: `POST /admin/v1/<path>`.
+    /// Makes a route that changes something: `POST /admin/v1/<path>`.
     static func act(
         _ path: String, _ id: String, _ summary: String, _ parameters: [Parameter] = [], answer: String,
         refusals: [Int] = [400, 403, 404, 409, 421, 503, 507], _ handler: @escaping Handler
@@ -100,7 +101,7 @@ struct AdminRoute: Sendable {
 }
 
 extension Response {
-    /// A value as JSON, keys sorted.
+    /// Makes an answer that holds the value as JSON, with sorted keys.
     init(encoding value: some Encodable) throws {
         let encoder = JSONEncoder()
         encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]

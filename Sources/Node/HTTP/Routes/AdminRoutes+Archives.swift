@@ -5,9 +5,11 @@ internal import Log
 internal import NIOCore
 internal import Session
 
-/// Snapshots travel as bodies, so a caller names no path of the node.
+/// The handlers that export a snapshot as one file, and import such a file. The file travels as the HTTP body, so a
+/// client never names a path on the node.
 extension AdminRoutes {
-    /// If a snapshot is damaged, the nodes' memory may be the last copy of the state.
+    /// Converts the error. If a snapshot is damaged, the hint says to keep the nodes running, because their memory may
+    /// hold the last copy of the state.
     static func failure(ofSnapshot error: CoordinationError) -> Failure {
         var failure = SessionError(error)
         if error.code == .sourceFailed {

@@ -6,8 +6,10 @@ internal import Hummingbird
 internal import SQL
 internal import Session
 
+// The admin routes that pause, resume and reset a source or a sink.
+
 extension AdminRoutes {
-    /// Each runs an `ALTER SOURCE` or an `ALTER SINK`, which asks for the rights.
+    /// Each route runs an `ALTER SOURCE` or an `ALTER SINK`, and that statement checks the client's rights.
     static let ofConnectors: [AdminRoute] = [
         ("pause", "Stops a source from reading, or a sink from writing."),
         ("resume", "Lets a paused or stopped source or sink go on."),

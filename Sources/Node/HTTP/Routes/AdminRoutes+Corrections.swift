@@ -4,7 +4,8 @@ internal import Hummingbird
 internal import SQL
 internal import Session
 
-/// Replays, backfills and orders for dead letters. Each runs one statement with the client's rights.
+/// The admin routes that correct data: they replay a view, backfill late records, and retry, correct or dismiss dead
+/// letters (refused records). Each route runs one SQL statement with the client's rights.
 extension AdminRoutes {
     static let ofCorrections: [AdminRoute] = [
         correction(

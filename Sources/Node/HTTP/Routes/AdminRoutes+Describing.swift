@@ -8,8 +8,11 @@ internal import Foundation
 internal import Hummingbird
 internal import NIOPosix
 
+// The admin route that infers a table's columns and options from an uploaded file, as `dataprism describe` does for a
+// local file.
+
 extension AdminRoute {
-    /// `dataprism describe` for a file that the client sends.
+    /// `POST /admin/v1/describe`.
     static let describe: AdminRoute = AdminRoute(
         method: .post, path: prefix + "describe", id: "describe",
         summary: "Finds the columns and the options of a table for the file in the body. Nothing is stored.",

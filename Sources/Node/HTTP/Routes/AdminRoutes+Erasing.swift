@@ -5,8 +5,11 @@ internal import NIOCore
 internal import SQL
 internal import Session
 
+// The admin route that erases records for good, such as a person's data. It runs the statement ERASE with the client's
+// rights.
+
 extension AdminRoute {
-    /// The condition is the body, because proxies log addresses.
+    /// The condition is sent as the body and not in the URL, because proxies log URLs.
     static let erase: AdminRoute = AdminRoute(
         method: .post, path: prefix + "tables/{table}/erase", id: "erase",
         summary: "Counts the records that pass the condition in the body. With confirm=true, removes them for good.",

@@ -6,6 +6,9 @@ internal import Log
 internal import SQL
 internal import Session
 
+// The admin route that `dataprism push` calls before it sends a file. The command needs the table's topic, format and
+// columns in order to split the file into batches.
+
 extension AdminRoute {
     /// The route that tells `dataprism push` how a table reads its records.
     static let input: AdminRoute = AdminRoute(
@@ -35,7 +38,7 @@ extension AdminRoute {
             _ = try await routes.runtime.append(
                 topic: table.topic, records: RecordSet(), requests: [], idempotency: nil)
         } catch {
-            // The push itself waits for what may pass.
+            // Other errors may be temporary, and the push itself waits for those to pass.
             if error.code == .notWritable { throw Failure(error) }
         }
         return try Response(encoding: PushTarget(table))

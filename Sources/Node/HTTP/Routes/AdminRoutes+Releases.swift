@@ -7,7 +7,8 @@ internal import Hummingbird
 internal import Releases
 internal import Session
 
-/// The steps of releases. Each asks for the rights on the relations that it touches.
+/// The admin routes behind `dataprism release`, one for each step of a release: a change of the pipeline that is built
+/// beside the running version and then switched to. Each step checks the rights on the relations that it touches.
 extension AdminRoutes {
     static let ofReleases: [AdminRoute] = [
         AdminRoute(
@@ -149,7 +150,8 @@ extension AdminRoutes {
         }
     }
 
-    /// A blocked release is a conflict, and its answer has the difference.
+    /// Makes the answer for an outcome. A blocked release gets the status 409, and its body has the difference between
+    /// the versions.
     private static func verdict(_ outcome: ReleaseOutcome) throws -> Response {
         var response: Response = try Response(encoding: outcome)
         if outcome.isBlocked { response.status = .conflict }

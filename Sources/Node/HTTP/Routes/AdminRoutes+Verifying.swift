@@ -3,6 +3,9 @@ internal import Coordination
 internal import Dataflow
 internal import Hummingbird
 
+// The admin route that verifies views, by computing them anew and comparing the result with the served rows. This file
+// also has the metrics that report the last verifications.
+
 extension AdminRoute {
     static let verify: AdminRoute = AdminRoute(
         method: .post, path: prefix + "verify", id: "verify",

@@ -8,12 +8,13 @@ internal import Hummingbird
 internal import Log
 internal import Session
 
-/// The operators' interface of a cluster, `/admin/v1`. Any node answers it.
+/// The admin API, `/admin/v1`, with which operators inspect and steer a cluster. Any node answers it. This file lists
+/// all its routes, and has the handlers for nodes, queries, snapshots and topics.
 struct AdminRoutes {
     let runtime: NodeRuntime
     let sessions: Sessions
 
-    /// A new route is an entry here. Its command is a type in `AdminCommand`.
+    /// All routes. To add one, add an entry here, and a type in `AdminCommand` for its command.
     static let all: [AdminRoute] = own + ofReleases + ofCorrections + ofConnectors + [.input]
 
     private static let own: [AdminRoute] = [
@@ -48,7 +49,7 @@ struct AdminRoutes {
             lines: "relations", rule: .logIn, refusals: [400, 403, 421, 503]
         ) { routes, request, context in
             try request.parameters.check(single: [])
-            // A view's statement may tell what the view hides.
+            // A view's statement may reveal what the view hides, so only clients that may manage the view see it.
             let catalog: Catalog = await routes.runtime.catalog().0.limited(to: context.rights)
             let shown: [Relation] = catalog.entries.filter { context.allows(.steer($0.id)) }
             return try Response(encoding: [
@@ -107,7 +108,7 @@ struct AdminRoutes {
             answer: "The load of each node before and after, the moves, and notes.", refusals: [400, 403, 421, 503]
         ) { routes, request, context in
             try request.parameters.check(single: [])
-            // The value of a key is data.
+            // The plan names keys, and their values are data that the client must be allowed to read.
             let plan: RebalancePlan = await routes.runtime.rebalancePlan { owner in
                 context.allows(.steer(owner.id))
                     && (owner.dependencies + [owner.id]).allSatisfy { context.allows(.read($0)) }

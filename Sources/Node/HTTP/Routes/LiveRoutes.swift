@@ -5,7 +5,7 @@ internal import NIOCore
 internal import ServiceLifecycle
 internal import Session
 
-/// `/live`: one WebSocket for all live queries of a page.
+/// The route `/live`, which opens one WebSocket for all live queries of a web page. ``LiveConnection`` then serves it.
 ///
 /// A browser cannot give a WebSocket a header, and a token must not stand in an address. So the route needs no log-in,
 /// and the client's first message has its token.
@@ -22,7 +22,7 @@ struct LiveRoutes: Sendable {
 
     private func open(_ request: Request, _ context: NodeRequestContext) async throws -> Response {
         try request.parameters.check(single: [])
-        // A client would take a query that is not deployed yet for one that does not exist.
+        // During a deployment, a client would mistake a query that is not deployed yet for one that does not exist.
         if await runtime.awaitsPipeline { throw Failure(.notReady, "the pipeline is being deployed") }
         let socket: WebSocket = try await WebSocket.accept(request, on: context.channel)
         let connection = LiveConnection(socket, from: context.peer, on: .current, self)

@@ -46,7 +46,7 @@ struct QueryRoutes {
         }
         let subscription = Mutex<Subscription?>(nil)
         let response: Response = try await answer(request, parameters, context, first) { session, answer in
-            // A text with arguments will come again.
+            // A text with arguments is likely to be sent again, so it runs as a prepared statement.
             let arguments: [String] = parameters.getAll("arg")
             var results =
                 arguments.isEmpty
@@ -90,7 +90,7 @@ struct QueryRoutes {
         }
     }
 
-    /// What the session of a request to `/sql` begins with.
+    /// Returns the settings with which the session of a request to `/sql` begins.
     private func firstSettings(of request: Request, _ context: NodeRequestContext) -> SessionSettings {
         var settings = SessionSettings()
         if HTTPField.Name(NodeClient.settingsHeader).flatMap({ request.headers[$0] }) != "standard" {
@@ -157,7 +157,7 @@ struct QueryRoutes {
         return zip(columns, values).map { (column: $0, value: $1) }
     }
 
-    /// `column [asc|desc], …`.
+    /// Parses the parameter `order`, which has the form `column [asc|desc], …`.
     private static func order(_ text: String) throws(Failure) -> [(column: String, isDescending: Bool)] {
         var order: [(column: String, isDescending: Bool)] = []
         for item in text.split(separator: ",", omittingEmptySubsequences: false) {
@@ -175,7 +175,7 @@ struct QueryRoutes {
         return order
     }
 
-    /// nil if the row must be found by a query.
+    /// Answers a look-up by key without a session. Returns nil if the row must be found by an ordinary query.
     private func answer(
         _ lookUp: LookUp, _ request: Request, _ parameters: QueryParameters, _ context: NodeRequestContext
     ) async throws
@@ -193,7 +193,7 @@ struct QueryRoutes {
         return try answer.response(to: request, until: nil, context.channel)
     }
 
-    /// Runs `body` in a new session. It ends if the client goes away.
+    /// Runs `body` in a new session, and cancels it if the client goes away.
     private func answer(
         _ request: Request, _ parameters: QueryParameters, _ context: NodeRequestContext, _ first: SessionSettings,
         isLookUp: Bool = false,
@@ -230,7 +230,7 @@ struct QueryRoutes {
         }
         try readWaits(parameters, into: &settings)
         if let text: String = parameters.get("as_of") {
-            // A plus sign in an address stands for a blank, so that of a zone often comes as one.
+            // A plus sign in a URL stands for a blank, so the plus sign of a time zone often arrives as a blank.
             let words: [Substring] = text.split(separator: " ")
             let lacksPlus: Bool = words.dropLast().last?.contains(":") == true && words.last?.first?.isNumber == true
             settings.asOf = AsOf(lacksPlus ? words.dropLast().joined(separator: " ") + "+" + (words.last ?? "") : text)

@@ -27,8 +27,9 @@ struct RecordRoutes {
         router.post(RouterPath(Self.path)) { request, context in try await append(request, context) }
     }
 
-    /// `?judged=1` waits until the records are judged, and counts late ones too. `?strict=1` answers 422 if no record
-    /// is usable. `?origin=` names the sender, so that other senders do not make its records late.
+    /// Appends a push's records. `?judged=1` waits until the table has accepted or refused each record, and so also
+    /// counts the late ones. `?strict=1` answers 422 if no record is usable. `?origin=` names the sender, so that other
+    /// senders do not make its records late.
     private func append(_ request: Request, _ context: NodeRequestContext) async throws -> Response {
         let topic = try context.name("topic")
         let parameters = request.parameters
@@ -42,7 +43,7 @@ struct RecordRoutes {
             guard context.admission != nil else { throw Self.changed(topic) }
             try await context.require(.write(topic: topic, deletes: false), runtime, for: "push")
         }
-        // Until the records are in the log.
+        // The memory stays reserved until the records are in the log.
         let reservation = runtime.memory.share(.buffers)
         defer { reservation.set(0) }
         let bytesMax: Int? = signed.map { _ in min(bodies.bytesMax, Webhook.bodyBytesMax) }
@@ -50,7 +51,7 @@ struct RecordRoutes {
         let delivery: Webhook.Delivery? = try signed?.check(sent, secrets)
         if let challenge: String = delivery?.challenge { return Response(["challenge": JSON(challenge)] as JSON) }
         let body = try delivery?.payload ?? bodies.unpacked(sent, request, in: reservation)
-        // Senders change small things in a body when they try again.
+        // A webhook's key ignores the body, because senders change small things in it when they try again.
         let key = try delivery?.key.map { AppendKey(key: $0, bodyHash: 0) } ?? Self.key(request, body)
         let tables: [TableSchema] = await runtime.tables(of: topic)
         guard Webhook(tables) == signed?.webhook else { throw Self.changed(topic) }
@@ -67,7 +68,7 @@ struct RecordRoutes {
             let caller = Caller(context.client, runtime)
             let rights: Rights? = try await caller.rights()
             try await caller.require([.write(topic: topic, deletes: ingest.deletes)], rights, for: "push")
-            // Its next pushes may take the ``PushShortcut``.
+            // The client's next pushes may take the ``PushShortcut``.
             ClientConnection.current?.admission.with {
                 if !tables.isEmpty {
                     $0?.allow(pushTo: topic, deletes: ingest.deletes, for: context.admission, under: rights?.policy)
@@ -80,7 +81,7 @@ struct RecordRoutes {
             try await runtime.push(records, to: topic, requests: requests, idempotency: key)
         }
         do {
-            // A client with a key repeats a push that it has given up on.
+            // A push with an idempotency key is cancelled if its client leaves, because that client will repeat it.
             receipt = try await key == nil ? push() : context.whileConnected(push)
         } catch let error as CoordinationError {
             throw Failure(error)
@@ -109,7 +110,8 @@ struct RecordRoutes {
         return response
     }
 
-    /// The body as it is, or the JSON lines of a stream of Arrow's, or those that a ``PackedFormat`` makes of it.
+    /// Returns the text to split into records: the body itself, or the JSON lines that an Arrow stream or a
+    /// ``PackedFormat`` is converted to.
     private func lines(
         of body: [UInt8], _ request: Request, _ tables: [TableSchema], in reservation: MemoryBudget.Share
     ) async throws -> [UInt8] {
@@ -128,7 +130,7 @@ struct RecordRoutes {
             throw Failure(.notReady, error.message)
         }
         do {
-            // It may take seconds.
+            // Unpacking may take seconds, so it gets its own thread.
             return try await DedicatedThread().run { [bodies] in
                 Result { try format.unpack(body, for: table) { try bodies.hold(body.count + $0, in: reservation) } }
             }.get()
@@ -169,7 +171,7 @@ struct RecordRoutes {
         Failure(.notReady, "the table of topic \"\(topic)\" has just changed; send the request again")
     }
 
-    /// The encoding in `Content-Type: text/csv; charset=…`. nil for UTF-8, as everywhere.
+    /// Returns the encoding in `Content-Type: text/csv; charset=…`, or nil for UTF-8, which is the default.
     static func charset(of contentType: String) -> String? {
         guard contentType.utf8.contains(UInt8(ascii: ";")) else { return nil }
         let parameters = contentType.lowercased().split(separator: ";").dropFirst()

@@ -9,7 +9,7 @@ internal import NIOCore
 internal import SQL
 internal import Session
 
-/// Reports how the node is doing: `/status`, `/healthz`, `/readyz` and `/metrics`.
+/// The routes that report how the node is doing: `/status`, `/healthz`, `/readyz` and `/metrics`.
 struct StatusRoutes {
     let runtime: NodeRuntime
     let link: ClusterLink?
@@ -145,7 +145,7 @@ private struct StatusAnswer: Encodable {
 }
 
 extension PipelineStatus {
-    /// Without the rows that errors of connectors may quote, unless the client may read them.
+    /// Returns the status without the rows that errors of connectors may quote, unless the client may read those rows.
     fileprivate func shown(to rights: Rights?) -> PipelineStatus {
         guard let rights, !rights.mayDoAll else { return self }
         var status: PipelineStatus = self
