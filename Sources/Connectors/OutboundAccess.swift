@@ -1,6 +1,7 @@
 package import Actors
 
-/// What connectors may use outside the node: secrets, and the servers that the node's settings allow.
+/// Bundles what connectors may use outside the node: secrets, and the servers that the node's settings allow.
+/// Connectors resolve host names through this type, so that a statement cannot make the node reach a forbidden address.
 package struct OutboundAccess: Sendable {
     package let secrets: Secrets
     package let targets: PostTargets

@@ -3,13 +3,14 @@ internal import Dataflow
 internal import Log
 internal import Reading
 
-/// Reads the keys of a source's records, whatever the format of their values is.
+/// Decodes the keys of a Kafka source's records, whose format may differ from that of the values.
 ///
-/// A key with one value is that of `key_column`, or else of the primary key. The fields of a key that is a record are the row's too, unless
-/// the value has them.
+/// A key with a single value fills `key_column`, or else the primary key. If a key is a record, its fields are added to
+/// the row, unless the value has them.
 ///
-/// The format is the table's `key_format`, which ``KafkaKeySurvey`` finds. Only a topic that is read in place, and was created
-/// before that, can lack a format that it needs. Its replays must give the same rows, so there each key's first bytes tell.
+/// The format is the table's `key_format`, which ``KafkaKeySurvey`` finds. Only a topic that is read in place, and was
+/// created before formats were detected, can lack a format that it needs. Its replays must give the same rows, so there
+/// each key's first bytes decide.
 struct KafkaKeyReader {
     private let format: KeyFormat?
     /// The column that gets the key, if the key is a single value.
@@ -124,7 +125,8 @@ struct KafkaKeyReader {
 
     var completesRows: Bool { !names.isEmpty }
 
-    /// Adds the fields of a key to the row from `start` on, as far as that lacks them. Returns by how many bytes it has grown.
+    /// Adds a key's fields to the row that begins at `start`, unless the row has them. Returns the number of bytes
+    /// added.
     mutating func complete(_ bytes: inout [UInt8], from start: Int, with key: UnsafeRawBufferPointer) -> Int {
         func isSame(_ a: some Sequence<UInt8>, _ b: UnsafeRawBufferPointer) -> Bool {
             a.elementsEqual(b) { $0 | 0x20 == $1 | 0x20 }

@@ -3,10 +3,11 @@ internal import Dataflow
 internal import Log
 internal import Reading
 
-/// Finds out from a sample of a topic how its keys are written, for a source without the option `key_format`.
+/// Finds out from a sample of a Kafka topic how its keys are written, for a source without the option `key_format`.
 ///
-/// One key does not tell: the bytes of `1111` are also Java's integer 825307441. So all keys of the sample are read in each
-/// format. The format wins whose keys are most often those of the rows in the values, and then the one that fits most keys.
+/// A single key is not enough: the bytes of `1111` are also Java's integer 825307441. So all keys of the sample are
+/// read in each format. The format wins whose keys most often equal the primary keys in the values. In a tie, the
+/// format that fits most keys wins.
 struct KafkaKeySurvey {
     private let table: TableSchema
     private let format: any RecordFormat

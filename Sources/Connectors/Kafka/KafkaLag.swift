@@ -1,7 +1,8 @@
 internal import Actors
 internal import Log
 
-/// Measures how far a task is behind the ends of its partitions.
+/// Measures how far a task of a Kafka source is behind the ends of its partitions, in records and in time, for the
+/// source's status.
 struct KafkaLag {
     /// The time of each partition's last record that was read, in microseconds since 1970.
     private var times: [Int: Int64] = [:]
@@ -13,7 +14,8 @@ struct KafkaLag {
         if let time: Int64 = records.times.last, time >= 0 { times[partition] = time }
     }
 
-    /// nil if no look is due. It asks the brokers only about partitions that are behind.
+    /// Returns the lag, or nil if the last measurement is too recent. It asks the brokers only about partitions that
+    /// are behind.
     mutating func look(at cursors: [KafkaCursor], _ metadataClient: KafkaConsumer) async -> SourceLag? {
         guard looked.map({ .now - $0 >= Self.interval }) ?? true else { return nil }
         defer { looked = .now }

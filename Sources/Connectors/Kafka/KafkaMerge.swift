@@ -2,11 +2,13 @@ internal import Actors
 internal import Dataflow
 internal import Log
 
-/// Puts the records of a topic's partitions into one order, for a table with a primary key. Each partition keeps its own order.
+/// Merges the records of a Kafka topic's partitions into one order, for a table with a primary key. Each partition
+/// keeps its own order.
 ///
-/// After a topic has got more partitions, a key has old records in one of them, and new ones in another. Their times tell
-/// which is newer. But any producer's clock may be wrong, and that must not decide the order of other keys. So a time that is out
-/// of line does not count for the merge. And if a key's older record still comes after its newer one, it is left out.
+/// After a topic has got more partitions, a key may have old records in one partition and new records in another. Their
+/// timestamps tell which is newer. But any producer's clock may be wrong, and that must not decide the order of other
+/// keys. So a timestamp that is out of line with its neighbours does not count for the merge. If a key's older record
+/// still comes after its newer record, the older record is left out.
 struct KafkaMerge {
     /// The records of a partition that were read, and not taken yet.
     private struct Queue {
@@ -91,8 +93,8 @@ struct KafkaMerge {
         return result
     }
 
-    /// The records that are no younger than those which the partitions that are `behind` may still bring, by the partitions of
-    /// the table's copy. nil if no record is due.
+    /// Takes the records that are due, divided among the log's partitions, or returns nil if none is due. A record is
+    /// due if the partitions that are `behind` can bring no older record.
     mutating func take(behind: [Int]) -> PlacedRecords? {
         let limit: Int64 = behind.map { $0 < queues.count ? queues[$0].mergeTimes.last ?? .min : .min }.min() ?? .max
         let (records, stamps): (RecordSet, [Stamp]) = take(upTo: limit)

@@ -3,6 +3,9 @@ package import Dataflow
 package import Log
 package import Reading
 
+// Turns the records of a Kafka topic into records for Dataprism's log, both for sources that copy a topic and for
+// sources that read it in place. A record's key, headers, partition, offset and time can each fill a column.
+
 /// The parts that Kafka stores beside a record's value. For each part, an option names the column that gets it.
 enum KafkaPart: String, CaseIterable {
     case key, headers, partition, offset, time
@@ -82,7 +85,8 @@ package final class KafkaMessages {
     /// See ``SchemaReader/note``.
     var note: String? { (reader as? SchemaReader)?.note }
 
-    /// - Parameter partition: the records' in Kafka.
+    /// Converts the records of one Kafka partition.
+    ///
     /// - Parameter isOnly: whether the topic has no other partition.
     package func records(_ found: KafkaRecords, partition: Int, isOnly: Bool = false) -> RecordSet {
         var builder = RecordBuilder(input)

@@ -10,13 +10,13 @@ package protocol KafkaOutput: Sendable {
     /// What ``open(hasMarks:)`` has found that the user should know.
     func notes() async -> [String]
 
-    /// Says so if the topic has records, and a later record with the same key makes the brokers delete one.
+    /// Returns a description if the topic is compacted and has records, which the sink's records could replace.
     func replaceableRecords() async throws(LogError) -> String?
 
-    /// nil if the topic is missing, or the brokers do not say.
+    /// Whether the topic is compacted, or nil if the topic is missing or the brokers do not say.
     func isCompacted() async throws(LogError) -> Bool?
 
-    /// Ends the transactions of a producer: what it has not committed by now it never will.
+    /// Fences the producer with this transactional id, so that it can never commit its open transaction.
     func end(_ id: String) async throws(LogError)
 
     /// Returns the offset at which the next mark will be written, or a lower offset.
@@ -28,9 +28,11 @@ package protocol KafkaOutput: Sendable {
     /// Makes the producer of the next appends. Its transactions have that id; with nil it has none.
     func begin(_ id: String?) async throws(LogError)
 
-    /// Appends rows and marks, all or nothing; where the marks end. An envelope's partition counts modulo those of the topic.
+    /// Appends rows and marks, all or nothing, and returns the offset after the marks. An envelope's partition is taken
+    /// modulo the topic's number of partitions.
     ///
-    /// The commit waits for `isAllowed`. After an error nobody knows whether it has, and nothing more is appended before ``begin(_:)``.
+    /// The commit waits for `isAllowed`. After an error it is unknown whether the commit has happened, and nothing more
+    /// is appended before ``begin(_:)``.
     func append(_ rows: RecordSet, in envelopes: [KafkaEnvelope], marks: RecordSet, if isAllowed: Task<Bool, Never>?)
         async throws(LogError) -> Int64
 }
@@ -77,7 +79,8 @@ actor KafkaTopicOutput: KafkaOutput {
             }
             partitionCount = max(1, state.partitions.count)
             guard hasMarks else { return [] }
-            // All sinks of the cluster need it, whatever their own topics have.
+            // All sinks of the cluster need the topic of marks, so it gets up to three replicas even if this sink's
+            // topic has fewer.
             let (marks, brokers) = (Self.marks.topic, try await consumer.addresses().count)
             let replicas = max(state.partitions.values.map(\.replicas).max() ?? 1, min(3, brokers))
             if let has = try await consumer.state(of: marks)?.partitions[Self.marks.partition]?.replicas {

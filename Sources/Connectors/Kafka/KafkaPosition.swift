@@ -2,7 +2,8 @@ package import Actors
 package import Log
 
 /// The position of a Kafka source: how far each partition has been read, and the facts that show after a restart
-/// whether the topic is still the same topic.
+/// whether the topic is still the same topic. These facts are the topic's id and, for each partition, a *sentinel*: the
+/// offset, leader epoch and hash of a recent record.
 package struct KafkaPosition: Equatable, Sendable {
     /// The topic's id. nil if it is not known.
     package var id: String?

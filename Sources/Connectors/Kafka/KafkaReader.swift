@@ -4,7 +4,8 @@ package import Log
 internal import Reading
 internal import Synchronization
 
-/// Reads a virtual Kafka topic for the workers of a node.
+/// Reads a Kafka topic in place (a *virtual* topic) for the workers of a node. The log has no copy of such a topic, so
+/// each epoch and each replay fetches its records from the brokers through this reader.
 final class KafkaReader: TopicReader {
     private let topic: KafkaTopic
     /// The connection to the brokers, which is nil before the first read.

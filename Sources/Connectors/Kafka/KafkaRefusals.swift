@@ -3,9 +3,10 @@ internal import Dataflow
 internal import Log
 internal import Reading
 
-/// Finds the records that a table with a primary key will refuse, and the rows that these records were meant to replace.
+/// Finds the Kafka records that a table with a primary key will refuse, and the rows that these records were meant to
+/// replace.
 ///
-/// Such a row is out of date, so it is deleted. The record still becomes a dead letter.
+/// Such a row is out of date, so this type makes a tombstone that deletes it. The record still becomes a dead letter.
 final class KafkaRefusals {
     struct Refusal {
         /// The record's index in its batch.

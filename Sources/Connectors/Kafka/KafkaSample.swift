@@ -1,6 +1,9 @@
 internal import Actors
 internal import Log
 
+// Reads a small sample of a Kafka topic. A source uses the sample to find out how the keys are written, and whether one
+// key occurs in several partitions.
+
 extension KafkaConsumer {
     /// How many records a sample takes from each end of a partition.
     private static let sampleLength: Int = 200

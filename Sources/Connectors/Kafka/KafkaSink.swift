@@ -17,7 +17,7 @@ package actor KafkaSink: SinkTarget {
     private let isExact: Bool
     /// The name of the producer that appends, or nil until a producer has begun.
     private var producer: String?
-    /// Whether the last producer may have marks. One of an earlier process may.
+    /// Whether the last producer may have written marks. That is assumed for a producer of an earlier process.
     private var hasMarks = true
     /// The names of earlier producers whose marks are still in the topic.
     private var former: [String] = []
@@ -38,7 +38,7 @@ package actor KafkaSink: SinkTarget {
         /// How many rows of the first incomplete slice have arrived.
         var rows: Int = 0
 
-        /// All before a batch's part has arrived, or shall never.
+        /// Moves to the start of a batch's part. Every row before the part has arrived, or must never be sent.
         mutating func reach(_ part: SinkPart?) {
             guard let part else { return }
             slices = part.slices
@@ -124,7 +124,7 @@ package actor KafkaSink: SinkTarget {
             }
             progress.reach(last.part)
             if progress.arrived == progress.slices { kept = nil }
-            // One that never got a record through leaves nothing, however often that happens.
+            // A producer that never got a record through leaves no mark to delete, however often that happens.
             if hasMarks || mark != nil, !former.contains(note.producer) { former.append(note.producer) }
             return progress.arrived == progress.slices
         } catch {

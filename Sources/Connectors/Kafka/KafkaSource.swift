@@ -3,7 +3,8 @@ internal import Dataflow
 internal import Log
 internal import Reading
 
-/// Copies the records of a Kafka topic to the table's topic, each batch with its ``KafkaPosition``.
+/// The source that copies a Kafka topic into the log. Each batch is appended together with its ``KafkaPosition``, so
+/// each record is copied once. This type sets up the clients and the start position, and ``KafkaCopy`` runs the loop.
 struct KafkaSource: DividedSource {
     private let schema: TableSchema
     private let format: any RecordFormat
@@ -61,7 +62,7 @@ struct KafkaSource: DividedSource {
 
     func run(_ writer: ConnectorWriter) async throws(ConnectorError) {
         let consumer: KafkaConsumer
-        // Its questions do not wait behind those for records.
+        // A second client keeps requests for metadata from waiting behind fetches.
         let metadataClient: KafkaConsumer
         do throws(LogError) {
             let settings = try await access.settings()
@@ -81,7 +82,8 @@ struct KafkaSource: DividedSource {
             schema, KafkaConverter(schema, format, access), consumer: consumer, metadataClient: metadataClient,
             to: writer)
         do throws(ConnectorError) { try await copy.run() } catch { failure = error }
-        // Left to themselves, they would end on this thread, and wait for librdkafka's.
+        // If they were only released, the clients would close on this thread, and block it while librdkafka's threads
+        // end.
         for cursor in copy.cursors { await consumer.end(cursor) }
         await consumer.close()
         await metadataClient.close()

@@ -6,7 +6,8 @@ internal import Reading
 /// A Kafka topic that is read in place (`storage = 'virtual'`). Its records are not copied into the log, so each replay
 /// reads them from Kafka again.
 ///
-/// The record of an epoch fixes how far that epoch reads. Snapshots cover the records that the brokers delete.
+/// The log stores only the offsets up to which each epoch has read. Snapshots preserve the effect of the records that
+/// the brokers delete.
 struct KafkaTopic: ExpiringTopic {
     /// A schema with the columns and options that all tables of the topic share.
     let table: TableSchema
@@ -57,7 +58,7 @@ private actor KafkaWatcher: TopicWatcher {
     private var last: TopicPoll
     /// How many records of each partition epochs have covered.
     private var covered: [Int64] = []
-    /// Whether it must be read again, and nobody knows yet that it is still the same.
+    /// Whether the topic must be read again, and is not yet known to be still the same topic.
     private var isUnknown = false
     private var isClosed = false
 

@@ -2,7 +2,9 @@ internal import Actors
 internal import Dataflow
 internal import Log
 
-/// Tells how many records the partitions of a virtual Kafka topic have.
+/// Tracks how many records the partitions of a virtual Kafka topic (one that is read in place) have, so that epochs
+/// know how far to read. A replay must find the same records again, so this actor also checks that the topic was not
+/// replaced or truncated. For that it keeps *sentinels*: the offset and hash of a recent record in each partition.
 package actor KafkaTopicEnds {
     private let source: KafkaTopic
     private var consumer: KafkaConsumer?
@@ -12,7 +14,7 @@ package actor KafkaTopicEnds {
     private var cursors: [KafkaCursor] = []
     /// When the topic itself was last checked.
     private var checked: ContinuousClock.Instant?
-    /// The highest ends that were seen or read, and by what to know the topic again.
+    /// The highest ends that were seen or read, with the id and sentinels that identify the topic.
     private var position: KafkaPosition
     /// Whether the topic was compared with the position since the last error.
     private var isCompared = false
@@ -83,7 +85,7 @@ package actor KafkaTopicEnds {
             let gone: [Int64] = try await count(.earliest)
             var aging: [Int64] = gone
             if let lifetime { aging = try await count(.time(WallClock.microseconds - lifetime / 2)) }
-            // Nobody can tell when so many bytes will have come. So the older half counts.
+            // Nobody can tell when a topic will reach its size limit. So the older half of its records counts as aging.
             if settings["retention.bytes"] ?? "-1" != "-1" {
                 aging = zip(aging, zip(gone, try await count(.end))).map { max($0, ($1.0 + $1.1) / 2) }
             }

@@ -234,7 +234,7 @@ final class BinlogEvents {
             try tables.look(at: table)
             effects.copyAgain(table, because: "its columns have changed while the source was behind", tables)
         }
-        // A map that does not fit is looked at each time, because each of its changes is left out.
+        // A map that does not fit is examined each time, because each of its changes is left out.
         maps[number] = (isKnown ? Array(bytes) : [], routes)
         if !isKnown { version = tables.version }
     }

@@ -1,9 +1,11 @@
 internal import Dataflow
 internal import Glibc
 
-/// Converts MySQL's binary values to text, for the types that occur both in rows and in JSON documents.
+/// Converts values from MySQL's binary log to text, for the types that occur both in rows and in JSON documents:
+/// decimals, dates and times, and also UUIDs and addresses. The file also decodes MySQL's binary form of JSON.
 enum BinlogText {
-    /// Groups of nine digits take four bytes. The first bit is set unless it is negative, and then all are inverted.
+    /// Appends a packed decimal. Groups of nine digits take four bytes. The first bit is set unless the number is
+    /// negative, and in a negative number all bits are inverted.
     static func appendDecimal(_ event: inout WireCursor, precision: Int, scale: Int, to text: inout [UInt8]) {
         guard precision >= scale, precision > 0 else { return event.fail() }
         var ahead: WireCursor = event

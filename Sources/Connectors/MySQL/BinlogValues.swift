@@ -2,7 +2,9 @@ internal import Actors
 internal import Dataflow
 internal import Glibc
 
-/// Reads the rows of one table from a binary log. Each value becomes the text that a query would give.
+/// Decodes the rows of one table from the row events of MySQL's binary log. Each value becomes the text that a query
+/// would give, so that a row from the log equals the same row from a copy. An instance is made from one *table map*
+/// event, which lists the columns' types.
 final class BinlogValues {
     let table: CapturedTable
     let takesInsertsOnly: Bool
@@ -234,7 +236,8 @@ final class BinlogValues {
         }
     }
 
-    /// Returns a value that is in the event as it is. Any other is appended to the text.
+    /// Reads one value. Returns a cell if the event has the value's text as it is. Otherwise appends to `text`, and
+    /// returns nil.
     private func read(_ column: Column, _ event: inout WireCursor, _ text: inout [UInt8]) -> RowEncoder.Cell? {
         switch column.wire {
         case .tiny, .short, .medium, .long, .longLong:

@@ -1,9 +1,11 @@
 internal import Actors
 
-/// Knows which partitions of one table are certainly empty at the stream's position, so that dropping them needs no copy.
+/// Knows which partitions of one captured MySQL table are certainly empty at the stream's position, so that dropping
+/// them needs no new copy of the table.
 ///
 /// The binary log does not say which rows a dropped partition had, and afterwards the server cannot be asked. So the
-/// partitions are probed beforehand, and the rows that the stream has had since then must all lie outside the partition.
+/// partitions are probed beforehand, and the rows that the stream has had since then must all lie outside the
+/// partition.
 final class EmptyPartitions {
     /// The bounds of a range, as the catalogue spells them. A bound that is not known, or is infinite, is nil.
     private struct Bounds {

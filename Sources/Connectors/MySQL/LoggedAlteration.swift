@@ -1,5 +1,6 @@
-/// Describes what an `ALTER TABLE` in a binary log does. A clause is understood only if all of it has a form that is
-/// listed here. Any other clause is ``Clause/unknown``, and causes a new copy of the table.
+/// Parses an `ALTER TABLE` from MySQL's binary log, to decide whether the captured table's rows keep their values. A
+/// clause is understood only if all of it has a form that is listed here. Any other clause is ``Clause/unknown``, and
+/// causes a new copy of the table.
 struct LoggedAlteration {
     enum Clause {
         /// The clause changes an option or a default, or adds an index or a constraint.

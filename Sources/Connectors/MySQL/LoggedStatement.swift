@@ -1,5 +1,6 @@
-/// A statement in a binary log. It is parsed only to find the tables that it may touch, whose columns then come from
-/// the catalogue.
+/// An SQL statement that MySQL has written to its binary log as text, such as DDL. Such a statement may change a
+/// captured table without row events, so it is parsed just enough to find the tables that it may touch. Their columns
+/// then come from the catalogue.
 struct LoggedStatement {
     private let tokens: [StatementToken]
     private let client: ClientSettings
@@ -22,7 +23,8 @@ struct LoggedStatement {
 
     func begins(with word: String) -> Bool { keyword(at: 0) == word }
 
-    /// Whether it stands in the log in the place of the rows that it has changed. A `SELECT` is there for its functions.
+    /// Whether the statement was logged instead of the rows that it has changed. A `SELECT` is logged for its
+    /// functions' writes.
     var writes: Bool {
         ["INSERT", "REPLACE", "UPDATE", "DELETE", "LOAD", "WITH", "SELECT", "DO"].contains(keyword(at: 0))
     }

@@ -2,7 +2,9 @@ internal import Actors
 internal import CMariaDB
 internal import Dataflow
 
-/// Queries of the server's catalogue.
+// The queries of MySQL's and MariaDB's catalogue. They describe tables in Dataprism's types, and find the settings and
+// rights that a source or a sink lacks, each with the statement that mends it.
+
 extension MySQLSession {
     static let noSuchTable: UInt32 = 1146
 
@@ -126,7 +128,7 @@ extension MySQLSession {
         }
     }
 
-    /// The columns of each. The primary key comes first.
+    /// Returns the columns of each unique index. The primary key comes first.
     func uniqueIndexes(of table: RemoteTable) throws(ConnectorError) -> [[String]] {
         var indexes: [[String]] = []
         for row in try query(
@@ -227,7 +229,8 @@ extension MySQLSession {
         return try unloggedReplication().flatMap { $0.isFiltered ? nil : $0.problem }
     }
 
-    /// With filters, a table may be one that only this server writes.
+    /// Reports a replica that does not log its primary's changes. With replication filters, a table may still be
+    /// written only by this server.
     func unloggedReplication() throws(ConnectorError) -> (problem: String, isFiltered: Bool)? {
         let word: String = !isMariaDB && mysql_get_server_version(handle) >= 80_026 ? "replica" : "slave"
         guard ["0", "OFF"].contains(try row("SELECT @@log_\(word)_updates", count: 1)[0]) else { return nil }

@@ -1,7 +1,7 @@
 internal import Actors
 
-/// Lists the server's open transactions. Only a user with the right `PROCESS` sees the statements and transactions of
-/// others.
+/// Lists MySQL's open transactions, so that a ``PollingSource`` does not miss the rows that a slow transaction commits
+/// late. Only a user with the right `PROCESS` sees the statements and transactions of others.
 extension MySQLSession {
     private static let statusStatement = "SHOW ENGINE INNODB STATUS"
 

@@ -3,7 +3,8 @@ internal import CMariaDB
 internal import Dataflow
 internal import Reading
 
-/// Finds the kinds of changes to a table that a source would miss.
+/// Finds the changes to a MySQL table that a source would silently miss: the cascades of foreign keys, which the binary
+/// log may lack, and the updates and deletions of a source without a key. Such a source is refused with a remedy.
 extension MySQLSession {
     private static let lacksPrivilege: UInt32 = 1227
 

@@ -116,7 +116,7 @@ final class MySQLSession: DatabaseSession {
 
     // MARK: Statements
 
-    /// Passes on each row, until `body` returns false. Returns whether that has had all.
+    /// Passes on each row until `body` returns false. Returns whether all rows were passed on.
     private func forEachRow(
         _ statement: String,
         _ body: (_ values: MYSQL_ROW, _ lengths: UnsafeMutablePointer<UInt>, _ count: Int) -> Bool
@@ -181,7 +181,7 @@ final class MySQLSession: DatabaseSession {
     func quoted(_ name: String) -> String { SQLSpelling.quoted(name, by: "`") }
     func literal(_ text: String) -> String { SQLSpelling.quoted(text, by: "'") }
 
-    /// A sum has no zeros in front, and a `float` with all its digits.
+    /// Adds zero to a number, because a sum is written without leading zeros, and a `float` then has all its digits.
     func value(of column: RemoteColumn) -> String {
         let ending: String =
             column.type == .real || column.type == .double ? " + 0e0" : column.type.isNumeric ? " + 0" : ""

@@ -1,7 +1,9 @@
 internal import Binary
 internal import Actors
 
-/// Reads the statements of a binary log, each with the character set and the `sql_mode` that its event names.
+/// Decodes the *query events* of MySQL's binary log, which hold SQL statements as text, into ``LoggedStatement``s. Each
+/// statement is read with the character set and the `sql_mode` that its event names, because these change what its
+/// bytes mean.
 final class QueryEvents {
     private let session: MySQLSession
     /// Whether the server ignores the case of the names of tables and databases.

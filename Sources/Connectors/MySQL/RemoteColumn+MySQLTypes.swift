@@ -1,5 +1,8 @@
 internal import Dataflow
 
+// Recognises the MySQL column types that Dataprism stores as text but must not compare as text: `enum`, `set`, `inet4`
+// and `inet6`.
+
 extension RemoteColumn {
     /// See ``ownType``. It is computed, because a capture of MySQL keeps a stored description until the table is altered.
     var mysqlOwnType: TypeModifier? {

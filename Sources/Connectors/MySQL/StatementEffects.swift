@@ -1,11 +1,12 @@
 internal import Actors
 internal import Dataflow
 
-/// Follows what the statements of a binary log do to the captured tables. A table is copied again unless it is certain that the
-/// log has an event for each row that changed.
+/// Decides what an SQL statement in MySQL's binary log, such as `ALTER TABLE` or `TRUNCATE`, means for the captured
+/// tables. A table is copied again unless it is certain that the binary log has an event for each row that changed.
 final class StatementEffects {
     private let session: MySQLSession
-    /// nil until a logged statement needs them, and after one that may have changed them.
+    /// The server's triggers, views, routines and foreign keys. The cache is nil until a logged statement needs it, and
+    /// after a statement that may have changed them.
     private var programs: [(name: String, body: LoggedStatement)]?
     private var partitions: [ObjectIdentifier: EmptyPartitions] = [:]
 

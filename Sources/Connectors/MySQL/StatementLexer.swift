@@ -1,5 +1,8 @@
 internal import Actors
 
+// A lexer for the SQL statements in MySQL's binary log, with helpers for matching tokens. Change data capture reads
+// these statements to see which tables they alter.
+
 /// A word, a name in quotes, a string or a symbol of a MySQL statement.
 struct StatementToken {
     enum Kind { case word, quotedName, string, symbol }

@@ -213,7 +213,7 @@ final class PgOutput {
             }
             route.later.append((index, later.value.map(StableText.init)))
         }
-        // A column that our table serves may be among the strangers. Its rows must not get NULL for it.
+        // A column that our table serves may be among the unknown columns. Its rows must not get NULL for that column.
         let losesValues: Bool =
             hasStranger
             && table.rows.fields.contains { field in field.place != .max && !sent.contains { $0.id == field.remote.id }

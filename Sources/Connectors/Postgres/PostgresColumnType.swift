@@ -1,7 +1,8 @@
 internal import Actors
 internal import Dataflow
 
-/// The type of a PostgreSQL column, once its domains and one array are followed down to a plain type.
+/// Maps the type of a PostgreSQL column, as the catalogue gives it, to the Dataprism type that holds its values. The
+/// query has already followed domains and one level of array down to a plain type.
 struct PostgresColumnType {
     /// The expressions whose values ``init(_:)`` takes. The query must have the columns `type`, `modifier`, `is_array` and
     /// `attcollation`.

@@ -1,7 +1,8 @@
 internal import Actors
 internal import Dataflow
 
-/// What a capture means for the owner of a PostgreSQL database. `CREATE SOURCE` and `CHECK CONNECTOR` say so.
+/// Warns the owner of a PostgreSQL database about the side effects of change data capture, such as a replication slot
+/// that can fill the disk. `CREATE SOURCE` and `CHECK CONNECTOR` show these texts.
 extension PostgresSession {
     /// Returns the notice for a new source. A table without columns stands for all sources that `CREATE SOURCES` makes.
     /// Returns nil if the source has no key that it could lose, or is polled.

@@ -1,7 +1,8 @@
 internal import Actors
 internal import CPQ
 
-/// Sends many rows with `COPY`, which the server reads much faster than a list of values in a statement.
+/// Lets a PostgreSQL sink send many rows with `COPY`, which the server reads much faster than a list of values in a
+/// statement.
 extension PostgresSession {
     private static let temporaryTable: String = "pg_temp._dataprism_rows"
     private static let messageBytes: Int = 256 << 10

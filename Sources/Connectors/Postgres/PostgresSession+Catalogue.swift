@@ -2,7 +2,9 @@ internal import Actors
 internal import CPQ
 internal import Dataflow
 
-/// Queries of the server's catalogue. None of these queries waits for a table's lock.
+// The queries of PostgreSQL's catalogue. They describe tables, with their keys and partitions, and find the settings,
+// rights and publications that a source or a sink lacks. None of these queries waits for a table's lock.
+
 extension PostgresSession {
     /// An expression for the id of the table with this name. NULL if there is none.
     func id(ofTable name: String) -> String {
@@ -199,10 +201,10 @@ extension PostgresSession {
         return Dictionary(rows.map { ($0[0] ?? "", $0[1] ?? "") }) { first, _ in first }
     }
 
-    /// Its identity has the columns that all partitions name.
+    /// Adds the table's partitions, and limits its replica identity to the columns that all partitions name.
     ///
-    /// Attaching a table rewrites the entries of all its columns, but not those of its system columns. So a partition was
-    /// created as one, and empty, if one command has written entries of both kinds.
+    /// Attaching a table rewrites the catalogue entries of all its columns, but not those of its system columns. So if
+    /// one command has written entries of both kinds, the partition was created as a partition, and was empty then.
     private func addPartitions(to table: inout RemoteTable, isPartitioned: Bool) throws(ConnectorError) {
         let rows: [[String?]] = try query(
             """

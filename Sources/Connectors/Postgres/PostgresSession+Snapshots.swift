@@ -1,6 +1,7 @@
 internal import Actors
 
-/// Finds out which transactions are visible to the reads of a copy.
+/// Takes the snapshots in which a PostgreSQL table is copied, and finds out which transactions each snapshot sees. The
+/// copy needs that to know which changes from the stream its rows already contain.
 extension PostgresSession {
     /// How often a standby is asked for a snapshot without running transactions.
     private static let triesMax: Int = 200

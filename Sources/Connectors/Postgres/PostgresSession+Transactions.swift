@@ -1,7 +1,8 @@
 internal import Actors
 
-/// Lists the server's open transactions. Every user may read `pg_locks`, where each transaction holds a lock on its own
-/// virtual id from its beginning.
+/// Lists PostgreSQL's open transactions, so that a ``PollingSource`` does not miss the rows that a slow transaction
+/// commits late. Every user may read `pg_locks`, where each transaction holds a lock on its own virtual id from its
+/// beginning.
 extension PostgresSession {
     func whyTransactionsAreHidden(_ table: RemoteTable) throws(ConnectorError) -> String? {
         // The table itself, its partitions and children, and whatever a view reads.
