@@ -1,9 +1,10 @@
-/// Combines rows of frequent keys before an exchange sends them, so that the worker of a key that half of all rows have
-/// does not become the slowest. It also combines equal rows before each is copied to its windows.
+/// Pre-aggregates the rows of frequent keys before an exchange sends them to other workers. Otherwise the worker of a
+/// key that half of all rows have would become the slowest. It also combines equal rows before each is copied to its
+/// windows.
 ///
 /// The aggregates that follow give the same results. Rows that are equal in the columns that must stay become one row
 /// with the sum of their weights. Columns of which only sums matter have the sum in one row of weight 1, and 0 in the
-/// others. Nothing is kept from batch to batch, and if no key is frequent, this costs one counter update per row.
+/// other rows. Nothing is kept from batch to batch, and if no key is frequent, the cost is one counter update per row.
 package final class Combiner {
     private let spec: OperatorKind.Combine
     private let types: [DataType]
@@ -18,7 +19,7 @@ package final class Combiner {
 
     /// Smaller batches are sent unchanged.
     private static let rowsMin = 512
-    /// A key is frequent if one in so many rows has it, or has a key with the same counter.
+    /// A key is frequent if at least one in `share` rows has that key, or another key with the same counter.
     private static let share = 16
 
     package init(_ spec: OperatorKind.Combine, types: [DataType]) {
@@ -35,8 +36,8 @@ package final class Combiner {
             types: kept.map { types[$0] } + flagged.map { _ in DataType.boolean }, equality: .exact)
     }
 
-    /// The same rows with those of frequent keys combined; nil if no key is frequent. `hashes` are those of the
-    /// exchange's keys.
+    /// Returns the batch with the rows of frequent keys combined, or nil if no key is frequent. `hashes` are the hashes
+    /// of the exchange's keys.
     package func combined(_ delta: Delta, hashes: UnsafePointer<UInt64>) -> [Delta]? {
         guard delta.count >= Self.rowsMin, delta.count < 1 << 16 else { return nil }
         for index in counters.indices { counters[index] = 0 }
@@ -78,7 +79,7 @@ package final class Combiner {
         // The first row of each group, and the weights that are not in the output yet.
         let firsts = Self.firsts(slots, slotCount)
         var left = Self.sums(of: weights, slots, slotCount)
-        // The values of one column after another, and the sums of one group after another.
+        // `values` is laid out column by column, and `totals` group by group.
         let values = sums.flatMap {
             types[$0] == .double ? [Int64](repeating: 0, count: delta.count) : Self.integers(delta.columns[$0])
         }
@@ -117,7 +118,7 @@ package final class Combiner {
             row += 1
         }
         for slot in 0..<slotCount {
-            // An exact sum is that of a few doubles: its rounded value, that of the rest, and so on.
+            // An exact sum equals the sum of a few doubles: its rounded value, the rounded remainder, and so on.
             var hasRest: Bool = true
             while exchange(&hasRest, with: false) {
                 for index in exact.indices {
@@ -129,15 +130,15 @@ package final class Combiner {
                 }
                 flush(slot)
             }
-            // Rows that are only added must stay so.
+            // An append-only input must not gain a retraction, so the batch is left uncombined.
             if left[slot] < 0, !exact.isEmpty, weights?.allSatisfy({ $0 > 0 }) != false { return [delta] }
             if left[slot] != 0 { put(firsts[slot], left[slot], slot) { _ in 0 } }
         }
         return rows(output, delta)
     }
 
-    /// Adds the values of rows, times their weights, to the sums of their groups. Ends at the first row whose sums no
-    /// longer fit their types, and returns it; else the end.
+    /// Adds the values of rows, times their weights, to the sums of their groups. Returns the first row whose sums no
+    /// longer fit their types, or the end of `rows` if all fit.
     private func add(
         _ values: [Int64], _ weights: [Int64]?, _ slots: [Int32], _ rows: Range<Int>, _ totals: inout [Int64]
     ) -> Int {
@@ -172,7 +173,7 @@ package final class Combiner {
 
     private static func firsts(_ slots: [Int32], _ slotCount: Int) -> [Int32] {
         [Int32](unsafeUninitializedCapacity: slotCount) { firsts, count in
-            // Backwards, so that the first one stays.
+            // The loop runs backwards, so that the first row of each group is written last.
             for row in slots.indices.reversed() { firsts[Int(slots[row])] = Int32(truncatingIfNeeded: row) }
             count = slotCount
         }
@@ -238,10 +239,11 @@ package final class Combiner {
         }
     }
 
-    /// Between the bits of a double and an integer that sorts as it does, in either direction.
+    /// Converts the bits of a double to an integer that sorts as the double does, or back.
     private static func flipped(_ bits: Int64) -> Int64 { bits < 0 ? bits ^ .max : bits }
 
-    /// Numerics need one scale and few digits. Doubles must not be -0, and too small for a sum to overflow.
+    /// Whether the values can be combined as 64-bit integers. Numerics need one scale and few digits. Doubles must not
+    /// be -0, and must be so small that no sum overflows.
     private static func fitsIntegers(_ column: Column) -> Bool {
         if column.type == .double {
             return column.withValues(as: Double.self) { values in

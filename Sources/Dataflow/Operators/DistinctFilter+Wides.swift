@@ -1,3 +1,7 @@
+// The part of `DistinctFilter` for values that are equal in SQL but differ in their bytes, such as 1.0 and 1.00.
+// `DISTINCT` must count such values once. That includes *wide* numerics, which have too many digits for a fixed-size
+// value.
+
 extension DistinctFilter {
     /// Like ``changes(_:filters:_:)``, for numerics of which some are wide. They are compared without trailing zeros,
     /// so that equal numbers are found equal whether they are wide or narrow.
@@ -38,7 +42,7 @@ extension DistinctFilter {
 
 /// A value with several encodings, all of which a ``DistinctFilter`` keeps.
 protocol DistinctValue: OrderedValue {
-    /// Tells it from equal values, and stays valid without its column.
+    /// Distinguishes this value from equal values, and stays valid without the value's column.
     var encoding: Self { get }
     /// The equal value that has this ``encoding``.
     func encoded(as encoding: Self) -> Self

@@ -1,11 +1,12 @@
-/// Keeps which values a group has, for the `DISTINCT` aggregates of one argument: each gets only the first insertion
-/// and the last retraction of a value. Aggregates with different filters share the look-ups.
+/// Removes duplicates for aggregates such as `count(DISTINCT x)`. It counts how often each group has each value, and
+/// passes only the first insertion and the last retraction of a value to the aggregate. All `DISTINCT` aggregates of
+/// one argument share a filter, even if their FILTER clauses differ.
 ///
 /// Of values that SQL calls equal, the least encoding present counts. Where that matters (the scale of a sum of
-/// numerics, the fields of a sum of intervals) all encodings are kept, and when the least one changes, the aggregate
-/// gets a retraction and an insertion.
+/// numerics, the fields of a sum of intervals) all encodings are kept, and when the least encoding changes, the
+/// aggregate gets a retraction and an insertion.
 final class DistinctFilter {
-    /// (group slot, value), compared by SQL's equality.
+    /// The pairs of group slot and value, compared by SQL's equality.
     private var values: KeyTable
     /// The sum of the rows' weights for each value slot and aggregate.
     private var weights = ContiguousArray<Int64>()
@@ -18,12 +19,12 @@ final class DistinctFilter {
     private let isAppendOnly: Bool
     /// The memory that a filter without values may keep for later ones.
     private static let emptyBytesMax = 1 << 20
-    /// For each value slot and aggregate. A zero of the same scale stands for a wide number.
+    /// The encodings present for each value slot and aggregate. A zero of the same scale stands for a wide number.
     private var decimals = ContiguousArray<Encodings<Decimal>>()
     private var intervals = ContiguousArray<Encodings<Interval>>()
-    /// For wide numerics: as arrays of one element, whose bytes include the whole number.
+    /// A second filter for wide numerics. It keeps them as arrays of one element, whose bytes include the whole number.
     private var wides: DistinctFilter?
-    /// Only a ``ColdOperator`` opens it. Its keys are those of the groups.
+    /// Copies changed values to disk. Only a ``ColdOperator`` opens this journal, whose keys are the groups' keys.
     private var journal: RowJournal?
 
     /// The values of each group.
@@ -48,8 +49,8 @@ final class DistinctFilter {
         var weights: UnsafeBufferPointer<Int64>?
     }
 
-    /// Makes a filter for so many aggregates. A group that still has values can only be cleared if `groupsExpire` is
-    /// set.
+    /// Creates a filter for a number of aggregates. A group that still has values can only be cleared if `groupsExpire`
+    /// is set.
     init(_ type: DataType, keyType: DataType? = nil, aggregates: Int, isAppendOnly: Bool, groupsExpire: Bool) {
         self.type = type
         self.keyType = keyType ?? type
@@ -287,7 +288,8 @@ final class DistinctFilter {
         wides?.forgetSnapshots()
     }
 
-    /// The values of groups, which are known by a table of their own: of ordinary values, then of wide ones.
+    /// The tables of the ordinary values and of the wide values. `groups` has the keys of the groups that the values
+    /// belong to.
     func tables(of groups: KeyTable) -> [StateTable] {
         [table(of: groups)] + (type == .numeric ? [filterOfWides().table(of: groups)] : [])
     }
@@ -324,7 +326,7 @@ final class DistinctFilter {
         journal.add(weight < 0 ? rows.negated() : rows, slots: EmptyCollection())
     }
 
-    /// The keys of values, with those of their groups for the groups' slots.
+    /// Decodes the entries in these slots as the columns of their group's key, followed by the value.
     private static func named(
         _ slots: UnsafeBufferPointer<Int32>, _ values: KeyTable, _ groups: KeyTable
     ) -> [Column] {
@@ -332,7 +334,7 @@ final class DistinctFilter {
         return columns[0].withValues(as: Int32.self) { groups.decode($0) } + [columns[1]]
     }
 
-    /// The slots of groups, −1 for those that are not there.
+    /// Finds the slots of these groups, with −1 for a group that does not exist.
     private static func slots(of columns: ArraySlice<Column>, _ count: Int, _ groups: KeyTable) -> Column {
         Column(type: .integer, count: count) { (out: UnsafeMutableBufferPointer<Int32>) in
             guard let base = out.baseAddress else { return }

@@ -3,7 +3,7 @@
 final class DrawingOperator: Operator {
     private let inner: Operator
     private let types: [DataType]
-    /// Whether the input may take back rows that it has given, as an outer join does.
+    /// Whether rows wait for the end of the epoch, because the input may retract rows, as an outer join does.
     private let waits: Bool
     private var held: [Delta] = []
     private var heldBytes: Int = 0

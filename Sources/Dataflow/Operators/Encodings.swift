@@ -1,4 +1,5 @@
-/// The encodings in which one value occurs, such as 1.0 and 1.00: ascending, with weights that are not zero.
+/// Counts the encodings in which one SQL value occurs, such as 1.0 and 1.00, so that ``DistinctFilter`` can always show
+/// the least encoding that is present. The encodings are kept in ascending order, with weights that are not zero.
 struct Encodings<Value: DistinctValue> {
     private var all: [(encoding: Value, weight: Int64)] = []
 

@@ -1,7 +1,9 @@
-/// Sends each row to the worker that owns the vnode of its key.
+/// Shuffles rows between workers, so that all rows of a key meet on one worker for a join or an aggregate. A key is
+/// hashed to a *vnode*, and its rows go to the worker that owns that vnode.
 ///
-/// Each exchange splits its batches, so behind a few of them, rows would travel one by one. If an exchange has had several
-/// batches in its last epoch, small ones wait for more or for the barrier, and go on as one. Other rows pass on at once.
+/// Each exchange splits its batches, so after a few exchanges, rows would travel one by one. If an exchange has had
+/// several batches in its last epoch, small batches wait for more rows or for the end of the epoch, and go on as one
+/// batch. Other rows pass on at once.
 final class ExchangeOperator: Operator {
     private let key: [Int]
     private let index: Int
@@ -13,9 +15,10 @@ final class ExchangeOperator: Operator {
     var owners: [Int32]
     private let counter: VNodeCounter
     private let combiner: Combiner?
-    /// The rows of other vnodes are dropped (``VNodeSlice``). nil for none.
+    /// If set, only the rows of these vnodes pass, and the other rows are dropped; see ``VNodeSlice``.
     var vnodes: Range<Int>?
-    /// See ``Worker/restoreOrder(behind:by:)``. It holds for one epoch.
+    /// The column by which the batches of this one epoch are put back in order; see
+    /// ``Worker/restoreOrder(behind:by:)``.
     var orderColumn: Int?
     private var held: [Delta] = []
     private var heldRows: Int = 0
@@ -67,7 +70,7 @@ final class ExchangeOperator: Operator {
     override func receive(_ delta: Delta, emit: (Delta) -> Void) {
         batches += 1
         if orderColumn != nil { return held.append(delta) }
-        // Among many workers, even the parts of a whole batch are worth the copy.
+        // With many workers, even the pieces of a full batch are so small that joining them is worth the copy.
         let isPart: Bool = delta.isSmall || workerCount > 3 && delta.count <= Delta.rowsMax / 3
         guard joinsBatches, isPart, !UpsertOperator.isTruncation(delta), case let bytes = delta.byteCount,
             bytes <= Self.heldBytesMax / 2
@@ -128,7 +131,7 @@ final class ExchangeOperator: Operator {
                         ends[Int(owners[VNode.of(hash: hashes[row], shift: ownerShift)]) &+ 1] &+= 1
                     }
                     for target in 0..<workerCount { ends[target + 1] += ends[target] }
-                    // Each owner's end moves from its start to its end.
+                    // Each owner's entry in `ends` begins at the owner's first position, and advances to its end.
                     for row in 0..<delta.count {
                         let target = Int(owners[VNode.of(hash: hashes[row], shift: ownerShift)])
                         rows[ends[target]] = Int32(truncatingIfNeeded: row)

@@ -1,19 +1,20 @@
-/// Turns each input row into the rows that set-returning functions give for it. They get the weight of the input row.
-/// If a function fails on a row, the row goes to the operator's errors instead.
+/// The operator for set-returning functions, such as `unnest`, which turn each input row into any number of rows. These
+/// rows get the weight of the input row. If a function fails on a row, the row goes to the operator's errors instead.
 final class ExpandOperator: Operator {
     private let spec: OperatorKind.Expand
     private let calls: [Call]
     private var partial: PartialRows = PartialRows()
     /// An empty array that keeps its capacity for the next batch.
     private var spareResults: [TableFunction.Rows] = []
-    /// How many input rows are expanded at once. It begins with one, because that may give a million rows, and grows
-    /// while rows give few.
+    /// How many input rows are expanded at once. It begins at one, because a single row may give a million rows, and it
+    /// grows while the output stays small.
     private var step = 1
     private let combiner: Combiner?
     /// How many batches to pass on without combining, since it has not been worth it.
     private var skipped = 0
 
-    /// If combining does not shrink a batch by this factor, up to so many of the next ones are not tried.
+    /// If combining does not shrink a batch by the factor `combinedShareMin`, the next `skippedMax` batches are not
+    /// combined.
     private static let (combinedShareMin, skippedMax) = (2, 32)
 
     private struct Call {

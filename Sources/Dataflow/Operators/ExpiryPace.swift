@@ -1,7 +1,7 @@
-/// Decides when to look for state that can be dropped. A search visits all entries, so it waits until enough new ones
-/// have come to keep the cost per entry constant. Dropping state late changes no answer.
+/// Decides when an operator should search its state for expired entries. A search visits all entries, so it waits until
+/// enough new entries have arrived to keep the cost per entry constant. Dropping state late changes no answer.
 struct ExpiryPace {
-    /// The least timestamp among the entries, or a lower one.
+    /// A lower bound for the timestamps of all entries.
     private(set) var oldest = Int64.max
     private var addedSinceSearch = 0
 
@@ -35,12 +35,12 @@ struct ExpiryPace {
         addedSinceSearch = 0
     }
 
-    /// The search met an entry that stays.
+    /// Notes an entry that the search has left in place.
     mutating func keep(_ time: Int64) { oldest = min(oldest, time) }
 }
 
 extension Column {
-    /// Itself, or the midnights of its dates.
+    /// The column as timestamps. Dates become their midnights, and other columns are unchanged.
     var asTimes: Column {
         guard type == .date else { return self }
         return withValues(as: Int32.self) { days in

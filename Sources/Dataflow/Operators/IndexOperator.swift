@@ -10,7 +10,7 @@ final class IndexOperator: Operator {
     private var cold: ColdStore?
     private var formerCold: ColdVersion?
     private var changes = HeldRows()
-    /// Made of the changes when a lookup needs them. Over a table, these are only the rows that have gone.
+    /// An index of this epoch's changes, built when a lookup needs it. Over a table, it has only the removed rows.
     private var overlay: Arrangement?
     private var changedKeys: KeyTable?
     /// An emptied overlay and key table from an earlier epoch with few changes, kept for reuse.
@@ -18,7 +18,7 @@ final class IndexOperator: Operator {
     private var spareKeys: KeyTable?
     private static var spareRowsMax: Int32 { 64 }
     private static var spareBytesMax: Int { 64 << 10 }
-    /// Whether it had no rows before this epoch.
+    /// Whether the index had no rows before this epoch.
     private(set) var wasEmpty: Bool = false
 
     init(key: [Int], types: [DataType]) {
@@ -37,7 +37,7 @@ final class IndexOperator: Operator {
 
     override func beginEpoch(watermarks: [RelationID: Int64]) { wasEmpty = lookup?.wasEmpty ?? (stateEntries == 0) }
 
-    /// Nothing finds the rows with a NULL key. They are kept for new versions of a view: see ``ImportPlan``.
+    /// Lookups never find rows with a NULL key, but such rows are kept for new versions of a view: see ``ImportPlan``.
     override func process(_ rows: Delta, port: Int, emit: (Delta) -> Void) {
         guard rows.count > 0, lookup == nil || !wasEmpty else { return }
         if lookup == nil, let cold {
@@ -54,7 +54,7 @@ final class IndexOperator: Operator {
 
     override var needsFlush: Bool { lookup == nil }
 
-    /// Most updates change no column of an index.
+    /// Cancels changes against each other, because most updates change no column of an index.
     override func flush(_ emit: (Delta) -> Void) { if lookup == nil { changes.consolidate(types: stored.types) } }
 
     func endEpoch() {
@@ -92,7 +92,7 @@ final class IndexOperator: Operator {
 
     // MARK: Lookups
 
-    /// Once it has flushed: finds the partners of rows whose keys `side` has just encoded.
+    /// Finds the partners of rows whose keys `side` has just encoded. The index must have flushed.
     func match(_ rows: Delta, of side: Arrangement, seesChanges: Bool, until stop: StopFlag?, _ body: (Pairs) -> Void) {
         func match(in own: Arrangement) {
             own.match(rows, of: side, until: stop) {
@@ -149,7 +149,7 @@ final class IndexOperator: Operator {
         return gone
     }
 
-    /// Keys with many rows come in parts.
+    /// Reads the rows of the wanted keys from disk. A key with many rows is passed to `body` in several parts.
     private func read(_ wanted: EncodedKeys, from version: ColdVersion, _ disk: ColdDisk, _ body: (Arrangement) -> Void)
     {
         func pass(_ batch: ColdBatch) {

@@ -1,14 +1,14 @@
-/// Joins of all kinds over the stored rows of both sides. Each batch is matched with all rows of the other side, then
-/// stored.
+/// The incremental hash join, for inner, outer, semi and anti joins. It stores the rows of both sides. Each batch is
+/// matched with the stored rows of the other side, and is then stored itself.
 ///
-/// Pairs are bilinear, so they are emitted at once. What a row shows without a partner (for a semi join: with one)
-/// depends on how many partners it has. Such changes wait for the barrier, so that a partner that is replaced within an
-/// epoch does not seem to disappear. Until then a row shows what it did after its last change; see
+/// Matching pairs are emitted at once, because a pair's weight is just the product of its rows' weights. Whether a row
+/// is shown without a partner (in a semi join: with one) depends on how many partners it has. Such changes wait for the
+/// end of the epoch, the *barrier*, so that a partner that is replaced within an epoch does not seem to disappear; see
 /// ``Arrangement/Tally``. But an outer join does not wait while a side only gains rows: in a chain of such joins, each
-/// would double the rows that are still to be taken back.
+/// would double the rows that are still to be retracted.
 ///
-/// A plain `EXISTS` or `NOT EXISTS` keeps only a count for each key of its right side. If it can look up its left rows in a
-/// table, it keeps nothing else.
+/// A plain `EXISTS` or `NOT EXISTS` keeps only a count for each key of its right side. If it can look up its left rows
+/// in a table, it keeps nothing else.
 final class JoinOperator: Operator {
     private let spec: OperatorKind.Join
     private var left: Arrangement
@@ -16,16 +16,16 @@ final class JoinOperator: Operator {
     private let condition: CompiledExpression?
     /// The columns of a pair that the condition reads.
     private let conditionColumns: [Int]
-    /// nil until it has computed its condition.
+    /// The number of pairs for which the condition was evaluated. nil until the first evaluation.
     private(set) var comparedPairs: Int64?
-    /// All rows of the constant side, if there is one, have come.
+    /// Whether all rows of the constant side, if there is one, have arrived.
     private var isComplete = false
     /// Bit *p* is set if port *p* has taken rows back since the last barrier.
     private var shrunkPorts: Int = 0
-    /// Rows that came while the table of ``lookup`` had told only a part of its changes.
+    /// Rows that arrived while the table of ``lookup`` had emitted only a part of its changes.
     private var early: [Delta] = []
-    /// For each port, changes that meet large keys. They wait for the rest of an update, which often undoes most of
-    /// what they would do.
+    /// For each port, changes that may meet keys with many rows. They wait for the other half of an update, which often
+    /// cancels most of their effect.
     private var held: [[Delta]] = [[], []]
     private var heldCounts: [Int] = [0, 0]
     private static var heldRowsMax: Int { 4 * Delta.rowsMax }
@@ -59,7 +59,7 @@ final class JoinOperator: Operator {
             isTallied: spec.kind.tracksRight, isCounting: spec.onlyCountsRows(of: right), spans: spans?.right)
     }
 
-    /// Whether it finds a row's partners in a large key without reading all.
+    /// Whether the join can find a row's partners in a large key without reading all rows of that key.
     var searches: Bool { left.hasSpans }
 
     override func process(_ delta: Delta, port: Int, emit: (Delta) -> Void) {
@@ -83,7 +83,7 @@ final class JoinOperator: Operator {
             takeEarly(emit)
         }
         let (mine, other) = port == 0 ? (left, right) : (right, left)
-        // They need not be stored if a table has them, or if no rows that they could match will come later.
+        // The rows need not be stored if a table has them, or if no rows that they could match will come later.
         let isPassing = lookup?.port == port || isComplete && spec.constant == (port == 0 ? .right : .left)
         let rows = mine.withoutNullKeys(delta)
         if mine.isTallied, rows.count < delta.count { show(mine.withNullKeys(delta), hasPartner: false, port, emit) }
@@ -91,7 +91,7 @@ final class JoinOperator: Operator {
         if port == 1, right.isCounting, let lookup, lookup.port == 0 { return count(rows, showing: lookup, emit) }
         defer { if other.isTallied, spec.kind.isWide { settleIfGrowing(rows, port, emit) } }
         mine.encode(rows)
-        // Equal rows are about to be merged, so they must show the same first.
+        // Equal rows are about to be merged, so they must first agree on whether they are shown with a partner.
         if !isPassing, mine.mustSettle(before: rows) { settle(mine, port, emit) }
         guard mine.isTallied else {
             meet(rows, mine, other, port, nil, emit)
@@ -143,7 +143,7 @@ final class JoinOperator: Operator {
         }
     }
 
-    /// Rows of the left side as its state has them: each with the number of its partners as a last column.
+    /// Converts left rows to their stored form, which has the number of each row's partners as a last column.
     func withPartnerCounts(_ all: Delta) -> Delta {
         var rows: Delta = left.withoutNullKeys(all)
         var partners: [Int64] = Array(repeating: 0, count: rows.count)
@@ -204,7 +204,7 @@ final class JoinOperator: Operator {
         }
     }
 
-    /// The pairs for which the condition is true.
+    /// Passes the pairs for which the condition is true to `body`.
     private func matching(
         _ pairs: Pairs, _ rows: Delta, _ port: Int, _ body: (Pairs) -> Void
     ) {

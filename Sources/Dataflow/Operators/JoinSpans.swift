@@ -1,16 +1,18 @@
-/// Gives each row of one side of a join a span of numbers (``RangeKeys``). Two rows can only match if their spans overlap.
+/// Lets a join with inequalities, such as `a.x BETWEEN b.low AND b.high`, find partners without comparing all pairs. It
+/// derives from the condition a span of numbers (``RangeKeys``) for each row of one side. Two rows can only match if
+/// their spans overlap, and ``SpanIndex`` searches for such rows.
 struct JoinSpans {
     struct Span: BitwiseCopyable {
         var low: Int64
         var high: Int64
     }
 
-    /// A row's least and greatest value. nil if the condition has no such limit.
+    /// The expressions for the two ends of a row's span. Each is nil if the condition has no such limit.
     private let low: CompiledExpression?
     private let high: CompiledExpression?
-    /// The columns that these read.
+    /// The columns that `low` and `high` read.
     let columns: [Int]
-    /// Whether a NULL is no limit, because the rest of the condition may fail for such a row.
+    /// Whether a NULL leaves the span unlimited, because the rest of the condition may fail for such a row.
     private let isNullOpen: Bool
     /// Whether the plan asks for an index of all rows. Otherwise only large keys that are searched often get one.
     let isPlanned: Bool
@@ -20,7 +22,7 @@ struct JoinSpans {
     /// An inequality between a value of the left row and one of the right row.
     private typealias Limit = (left: Expression, right: Expression)
 
-    /// nil if the join compares its sides by no inequality.
+    /// Derives the spans of both sides from the join's condition. Returns nil if no inequality compares the sides.
     static func sides(of join: OperatorKind.Join, left: [DataType], right: [DataType]) throws(GraphError)
         -> (left: JoinSpans, right: JoinSpans)?
     {
@@ -33,7 +35,8 @@ struct JoinSpans {
             }
             (upper, lower) = (range.upper.map(limit), range.lower.map(limit))
         } else {
-            // A false condition hides only the errors of later ones. So the pairs that a search skips would have none.
+            // A false condition hides only the errors of the conditions after it. An inequality is used only if the
+            // other conditions before it cannot fail, so the pairs that a search skips would have had no errors.
             for condition in join.condition?.conjuncts ?? [] {
                 let found: (limit: Limit, isUpper: Bool)? =
                     rest.allSatisfy(\.onlyCompares) ? inequality(condition, width: left.count) : nil
@@ -83,7 +86,7 @@ struct JoinSpans {
         return nil
     }
 
-    /// Whether computing it once more gives the same, and does nothing else.
+    /// Whether evaluating the expression again gives the same value and has no side effects.
     private static func isRepeatable(_ expression: Expression) -> Bool {
         func callsSystem(_ part: Expression) -> Bool {
             if case .call(let key, _, _) = part, key.hasPrefix(SystemSignature.keyPrefix) { return true }
@@ -92,9 +95,10 @@ struct JoinSpans {
         return !expression.isVolatile && expression.pluginKeys.isEmpty && !callsSystem(expression)
     }
 
-    /// The spans that rows are searched with, or stored with. A stored row with one limit is a point.
+    /// Computes the spans with which rows are searched for or stored. A stored row with only one limit is a point.
     ///
-    /// A row whose limit fails meets all others, so that the condition reports that. One with a NULL meets only those.
+    /// A row whose limit fails overlaps all rows, so that the condition reports the error. Unless `isNullOpen`, a row
+    /// with a NULL limit overlaps only rows whose spans are unlimited.
     func spans(_ batch: [Column], count: Int, isStored: Bool, prefix: [UInt8]) -> ContiguousArray<Span> {
         var spans: ContiguousArray<Span> = ContiguousArray(repeating: Span(low: .min, high: .max), count: count)
         var (failures, nulls): ([RowError], [Int]) = ([], [])
@@ -116,7 +120,8 @@ struct JoinSpans {
         return spans
     }
 
-    /// What all texts among these rows' limits begin with, and `prefix` too. nil if there is neither.
+    /// Returns the longest common prefix of `prefix` and the texts among these rows' limits, or nil if there is
+    /// neither.
     func commonPrefix(_ batch: [Column], count: Int, with prefix: [UInt8]?) -> [UInt8]? {
         var common: [UInt8]? = prefix
         var failures: [RowError] = []

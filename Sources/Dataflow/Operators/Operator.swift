@@ -7,10 +7,11 @@
 ///
 /// After any barrier, the sum of all that an operator has emitted depends only on the sum of all that it has taken.
 package class Operator {
-    /// Receives row errors: `rowErrorColumns`, with the weight of the row that failed.
+    /// Receives the errors of failed rows, in the columns `rowErrorColumns` and with the weight of the failed row.
     var errors: (any RowOutput)?
 
-    /// Shared by the operators that get the same partial rows.
+    /// Holds back errors while operators work on partial rows, which lack the columns that an error must show. The
+    /// operators that get the same partial rows share one such object.
     final class HeldErrors {
         /// While this is set, errors are only counted here.
         var count: Int?
@@ -18,14 +19,15 @@ package class Operator {
 
     final var heldErrors: HeldErrors?
     final var holdsErrors: Bool { heldErrors?.count != nil }
-    /// What is read of the rows that it emits.
+    /// For each output column, how much of it the downstream operators read.
     final var outputNeeds: [Need]? {
         didSet { isReadWhole = outputNeeds?.allSatisfy { $0 == .whole } ?? true }
     }
     private(set) final var isReadWhole: Bool = true
-    /// What its next rows must have; nil for all. Only while errors are held back can nobody see the rest.
+    /// The columns that the next output rows must have, or nil for all. Columns that only an error would show can be
+    /// left out while errors are held back.
     final var presentNeeds: [Need]? { holdsErrors ? outputNeeds : visibleNeeds }
-    /// What is read of them or shown in an error; nil for all.
+    /// The output columns that are read downstream or shown in an error, or nil for all.
     final var visibleNeeds: [Need]?
 
     /// Set when nobody needs the operator's rows any more. It may then stop within a batch, so it checks this between
@@ -36,7 +38,8 @@ package class Operator {
     /// epochs.
     var lookup: TableLookup?
 
-    /// If it has moved to a view over other versions of its tables: for each table that its expiries name, the present version.
+    /// Set if the operator has moved to a view over other versions of its tables. It maps each table that the
+    /// operator's expiries name to its present version.
     final var presentTables: [RelationID: RelationID]?
 
     /// Takes a batch on input `port`. `emit` passes batches on at once, in order.
@@ -44,27 +47,28 @@ package class Operator {
         preconditionFailure("\(Self.self) takes no input")
     }
 
-    /// An exchange takes rows that belong to this worker.
+    /// Takes rows that belong to this worker. Only an exchange gets this call.
     func receive(_ delta: Delta, emit: (Delta) -> Void) { emit(delta) }
 
-    /// All inputs have reached the barrier.
+    /// Emits the changes that were held back. Called when all inputs have reached the barrier.
     func flush(_ emit: (Delta) -> Void) {}
 
     /// Whether ``flush(_:)`` may have anything to do.
     var needsFlush: Bool { true }
 
-    /// Before it flushes in parts: if it will emit only updates, the columns that they change.
+    /// If the next flush will emit only updates, the columns that these change. Read it before ``flushParts(_:)``.
     var changedColumns: ColumnSet { .all }
 
-    /// Whether it has ``flushParts(_:)``.
+    /// Whether the subclass implements ``flushParts(_:)``.
     var flushesParts: Bool { false }
 
-    /// Flushes in batches. Each makes its rows when it is called, with the columns that are needed or all.
+    /// Flushes in batches. For each batch, `body` gets a function that builds the rows with the needed columns, or with
+    /// all.
     func flushParts(_ body: ((_ needs: [Need]?) -> Delta) -> Void) {
         preconditionFailure("\(Self.self) flushes whole rows")
     }
 
-    /// An epoch has reached it. `watermarks` are those of the tables after the last one.
+    /// Called when an epoch reaches the operator. `watermarks` are the tables' watermarks after the previous epoch.
     func beginEpoch(watermarks: [RelationID: Int64]) {}
 
     /// Tells the operator the clock at the frontier of the epoch that begins, if there is one. Called before
@@ -75,19 +79,20 @@ package class Operator {
     /// instead.
     func spill(to disk: ColdDisk) -> Bool { false }
 
-    /// The number of keys or rows that it keeps.
+    /// The number of keys or rows in the operator's state.
     var stateEntries: Int { 0 }
 
-    /// The memory that they take.
+    /// The memory that the operator's state takes.
     var stateBytes: Int { 0 }
 
-    /// The size of their files. nil unless they have gone to disk.
+    /// The size of the state's files. nil unless the state has moved to disk.
     var diskBytes: Int? { nil }
 
-    /// What is kept from epoch to epoch, between two of them; always the same number of tables.
+    /// The state that is kept from epoch to epoch. Read it between two epochs. The number of tables never changes.
     var tables: [StateTable] { [] }
 
-    /// Takes rows back that were kept. What came of them has been told.
+    /// Restores saved rows to the state. Their output was emitted when they first arrived, so only the listeners get
+    /// it.
     func takeBack(_ rows: Delta) {
         process(rows, port: 0) { _ in }
         flush { changes in for listener in listeners { listener(changes) } }
@@ -103,12 +108,13 @@ package class Operator {
     /// The listeners receive the output for the rows that are read from a snapshot.
     final var listeners: [(Delta) -> Void] = []
 
-    /// The epoch will never be complete, and every key that it has touched will be dropped: see ``StateUndo``.
+    /// Ends an epoch that will never be complete. Every key that the epoch has touched will be dropped: see
+    /// ``StateUndo``.
     func abandonEpoch() { flush { _ in } }
 
     /// Reports the failed rows of a batch, as text, with their weights.
     final func report(_ failures: [RowError], of delta: Delta) {
-        // What was given up in the midst of a row has not failed.
+        // A row whose evaluation was cancelled midway has not failed.
         guard let errors, !failures.isEmpty, stop?.isSet != true else { return }
         if let heldErrors, let count = heldErrors.count { return heldErrors.count = count + failures.count }
         let (codes, messages, inputs) = (
@@ -130,7 +136,8 @@ package class Operator {
                 count: failures.count))
     }
 
-    /// Call it after these items of plug-ins have computed the rows. Returns whether the operator's work has ended.
+    /// Ends the operator's work if the batch has retractions and one of these plug-in functions was found to be impure.
+    /// Call it after the functions have computed the rows. Returns whether the work has ended.
     final func refusesRetractions(in delta: Delta, calling plugins: [String]) -> Bool {
         guard !plugins.isEmpty, delta.weights?.withValues(as: Int64.self, { $0.contains { $0 < 0 } }) == true,
             case let impure = plugins.filter({ PluginPurity.finding(of: $0) != nil }), !impure.isEmpty
@@ -138,8 +145,8 @@ package class Operator {
         return stop?.end(because: PluginPurity.refusal(of: impure)) == true
     }
 
-    /// Which state can be dropped: rows with this timestamp or an older one; nil if none. A row whose time is the
-    /// watermark less the lateness is still accepted, so the limit is below that.
+    /// Returns the timestamp up to which state can be dropped, or nil if none can. A row whose time is the watermark
+    /// less the lateness is still accepted, so the limit is below that time.
     static func expiryLimit(_ expiry: Expiry?, _ watermarks: [RelationID: Int64]) -> Int64? {
         guard let expiry, !expiry.sources.isEmpty else { return nil }
         var watermark = Int64.max
@@ -187,7 +194,7 @@ extension Column {
 }
 
 extension [Expression] {
-    /// The keys of the items of plug-ins that they call.
+    /// The keys of the plug-in functions that the expressions call.
     package var plugins: [String] {
         var found: Set<String> = []
         var open: [Expression] = self

@@ -1,11 +1,13 @@
-/// Cuts the output of an operator that copies rows, so that no batch has many copies of long values.
+/// Cuts an operator's output into batches of bounded size. An operator that copies rows, such as a join, could
+/// otherwise fill the memory with one batch that has many copies of a long value.
 enum OutputChunker {
     /// The most bytes that a chunk's values of variable size may take. A chunk with a single row may have more.
     static var bytesMax: Int { 2 << 20 }
 
-    /// Each chunk has at most ``Delta/rowsMax`` rows.
+    /// Cuts `count` rows into chunks, each with at most ``Delta/rowsMax`` rows.
     ///
-    /// - Parameter longest: no row has more bytes. `bytes` is asked only if that allows too many.
+    /// - Parameter longest: an upper bound for a row's bytes. `bytes` is called only if that bound allows too large a
+    /// chunk.
     @inline(__always)
     static func forEach(of count: Int, longest: Int, bytes: (_ row: Int) -> Int, _ body: (Range<Int>) -> Void) {
         var start: Int = 0
@@ -24,10 +26,11 @@ enum OutputChunker {
         }
     }
 
-    /// Whether the operator at work may make results that cannot be cut. If not, its views or its query have ended.
+    /// Whether the running operator may make results of this size, which cannot be cut. If not, its views or its query
+    /// are ended with an error.
     static func admits(_ bytes: Int, of what: String) -> Bool {
         guard bytes > bytesMax else { return true }
-        // They are copied a few times, and a column has less than 4 GiB.
+        // The results are copied a few times, and a column must have less than 4 GiB.
         let most: Int = min(ProcessMemory.bytesMax ?? .max, 2 << 30)
         guard bytes > most else { return true }
         return !LongWork.refuse(
@@ -39,17 +42,17 @@ extension RowStore {
     /// Whether a full batch may be more than one chunk.
     var hasLongRows: Bool { longestText > OutputChunker.bytesMax / Delta.rowsMax }
 
-    /// Cuts a list of rows into ``OutputChunker``.
+    /// Cuts a list of rows into chunks, as ``OutputChunker`` does.
     func forEachChunk(of numbers: [Int32], _ body: (Range<Int>) -> Void) {
         OutputChunker.forEach(of: numbers.count, longest: longestText, bytes: { textBytes(of: numbers[$0]) }, body)
     }
 }
 
 extension Delta {
-    /// An operator spends more on starting such a batch than on its rows.
+    /// Whether the batch is so small that an operator spends more on starting it than on its rows.
     var isSmall: Bool { count <= 64 }
 
-    /// There must be at least one part.
+    /// Concatenates batches. There must be at least one.
     package init(joining parts: [Delta]) {
         let count: Int = parts.reduce(0) { $0 + $1.count }
         let columns: [Column] = Column.list(parts[0].columns.count, rows: count) { index in
@@ -91,7 +94,7 @@ extension Delta {
         }
     }
 
-    /// No row has more of these.
+    /// An upper bound for ``textBytes(at:)`` over all rows.
     var longestText: Int {
         columns.reduce(0) { sum, column in
             guard column.type.storage == .bytes else { return sum }

@@ -4,7 +4,7 @@ struct Pairs {
     var batch: UnsafeBufferPointer<Int32>
     var stored: UnsafeBufferPointer<Int32>
     var weights: UnsafeBufferPointer<Int64>
-    /// Has the stored rows, in these columns or in all.
+    /// The store with the other side's rows. `columns` selects some of its columns, or is nil for all.
     let store: RowStore
     let columns: [Int]?
 
@@ -25,7 +25,7 @@ struct Pairs {
         }
     }
 
-    /// The columns of the batch come first if it is of port 0.
+    /// Builds the joined rows. The columns of the batch come first if the batch arrived on port 0.
     func joined(to rows: Delta, port: Int, _ stop: StopFlag?) -> Delta {
         let own: Delta = batch.elementsEqual(0..<Int32(rows.count)) ? rows : rows.gather(batch)
         let width: Int = columns?.count ?? store.types.count

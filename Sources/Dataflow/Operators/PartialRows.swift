@@ -1,4 +1,5 @@
-/// Makes batches in which the columns that nobody reads are only NULLs. See `Worker+Needs.swift`.
+/// Builds batches in which the columns that no later operator reads are only NULLs, which saves copying them.
+/// `Worker+Needs.swift` finds out which columns are read.
 struct PartialRows {
     private var unread: [UnreadColumn] = []
     private var types: [DataType] = []

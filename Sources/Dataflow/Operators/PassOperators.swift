@@ -1,4 +1,7 @@
-/// Sources, scans and unions: passes rows on unchanged.
+// Three trivial operators at the edges of a worker's graph: one forwards rows, one emits the rows of a `VALUES` list,
+// and one delivers rows to a view or a sink.
+
+/// Passes rows on unchanged. It serves for sources, scans and unions.
 final class PassOperator: Operator {
     override var needsFlush: Bool { false }
 

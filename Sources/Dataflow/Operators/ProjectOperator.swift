@@ -4,7 +4,7 @@ final class ProjectOperator: Operator {
     private let expressions: [CompiledExpression]
     /// For each expression, whether it is more than a column or a constant.
     private let computes: [Bool]
-    /// The columns that it passes on unchanged.
+    /// The input columns that are passed on unchanged.
     private let chosen: [Int]
     private let plugins: [String]
     private let onlyChooses: Bool
@@ -24,7 +24,7 @@ final class ProjectOperator: Operator {
         onlyChooses = chosen.count == compiled.count
     }
 
-    /// Says whether its input has updates, and how many columns.
+    /// Tells the operator whether its input has updates, and how many columns the input has.
     func takesUpdates(_ hasUpdates: Bool, width: Int) { mayEmptyUpdates = hasUpdates && Set(chosen).count < width }
 
     /// Starts to time each expression, if several of them compute something.

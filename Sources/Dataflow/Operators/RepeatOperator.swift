@@ -1,4 +1,5 @@
-/// Multiplies each row's weight by the count in one of its columns, and drops that column. It keeps no state.
+/// Repeats each row as often as one of its columns says, by multiplying the row's weight by that count, and drops that
+/// column. It keeps no state.
 final class RepeatOperator: Operator {
     private let count: Int
 

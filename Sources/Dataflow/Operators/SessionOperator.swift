@@ -1,7 +1,8 @@
 internal import CXXHash
 
-/// Assigns rows to session windows by their times. At the barrier, it emits again the rows whose session has changed,
-/// because a new row joined two sessions or a retraction split one.
+/// Assigns rows to session windows, which group a key's rows until there is a gap in their times. At the end of an
+/// epoch (the *barrier*), it emits again the rows whose session has changed, because a new row joined two sessions or a
+/// retraction split a session.
 final class SessionOperator: Operator {
     private let spec: OperatorKind.Session
     private let types: [DataType]
@@ -20,7 +21,7 @@ final class SessionOperator: Operator {
     private var touched: [Int32] = []
     /// The changes of the current partition, by time.
     private var chain: ContiguousArray<Change> = []
-    /// During a barrier: the net change of each row, by row number.
+    /// The net change of each row's weight, by row number. It is used only during a barrier.
     private var net = StateArray<Int64>()
     private var pace = ExpiryPace()
 
@@ -34,7 +35,7 @@ final class SessionOperator: Operator {
 
     private struct Change {
         var time: Int64
-        /// The last time of the row.
+        /// The time up to which the row lasts.
         var last: Int64
         var row: Int32
         var slot: Int32
@@ -222,7 +223,7 @@ final class SessionOperator: Operator {
         for change in chain { net[Int(change.row)] += change.weight }
         var rest: Changes = chain[...]
         while let first: Change = rest.first {
-            // A change can only affect sessions that are at most a gap away. Changes that share one go together.
+            // A change can only affect sessions that are at most a gap away. Changes that share a session go together.
             let lower: Int = firstSession(slot) { end(of: $0) >= first.time }
             var upper: Int = lower
             var reach: Int64 = first.time
@@ -249,7 +250,7 @@ final class SessionOperator: Operator {
         return later > 0 && passes(session(slot, later - 1).last) ? later - 1 : later
     }
 
-    /// The sessions of the rows that are in these sessions or have changed.
+    /// Computes the new sessions of the rows that were in the `touched` sessions or have changed.
     private func sessions(_ slot: Int32, _ touched: [Session], _ changes: Changes) -> [Session] {
         var chunks: [Session] = []
         var removed = changes.filter { net[Int($0.row)] < 0 }.map(\.time)[...]
@@ -292,8 +293,8 @@ final class SessionOperator: Operator {
         }
     }
 
-    /// Sessions with the same start (and the same end, if it is emitted) are the same session: only their changed rows
-    /// are emitted.
+    /// Emits the difference between the old and the new sessions. Sessions with the same start (and the same end, if it
+    /// is emitted) count as the same session, of which only the changed rows are emitted.
     private func tell(
         _ slot: Int32, _ old: [Session], _ now: [Session], _ changes: Changes, _ output: inout Output
     ) {

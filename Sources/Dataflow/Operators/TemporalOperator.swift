@@ -4,7 +4,8 @@
 /// visible, or is due later. The operator keeps the rows' future insertions and retractions in the order of their
 /// times.
 ///
-/// A gate is the same filter with a watermark as its clock. It learns the epoch's watermark only at the barrier.
+/// A *gate* is the same filter with a watermark (how far event time has advanced) as its clock. A gate learns the
+/// epoch's watermark only at the end of the epoch, the *barrier*.
 final class TemporalOperator: Operator {
     private let spec: OperatorKind.Temporal
     private let types: [DataType]
@@ -15,12 +16,13 @@ final class TemporalOperator: Operator {
     private var slot: Int32?
     /// The last tick below the epoch's frontier. Before the first tick nothing is visible.
     private var now = Int64.min
-    /// nil for a filter by the clock.
+    /// The kind of gate, or nil for a filter by the clock.
     private var gate: OperatorKind.Gate.Kind?
     /// See ``OperatorKind/Gate/closesAgain``. Such a gate judges all rows at its barrier.
     private var closesAgain: Bool = false
     private var tally: WatermarkTally = WatermarkTally()
-    /// The epoch's rows before a gate that waits. In a backlog, its barrier lets most of them pass.
+    /// The epoch's rows at a gate that waits. They are held because, in a backlog, most of them can pass at the
+    /// barrier.
     private var held: [Delta] = []
 
     init(_ spec: OperatorKind.Temporal, types: [DataType]) {
@@ -102,7 +104,7 @@ final class TemporalOperator: Operator {
         return (starts, ends)
     }
 
-    /// Infinite times stay infinite.
+    /// Adds an offset to a time, and saturates on overflow. Infinite times stay infinite.
     private static func moved(_ time: Int64, by offset: Int64) -> Int64 {
         if time == Timestamp.infinity || time == Timestamp.negativeInfinity { return time }
         let (sum, overflow) = time.addingReportingOverflow(offset)

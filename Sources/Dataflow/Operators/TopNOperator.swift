@@ -4,6 +4,8 @@
 /// The operator stores all rows, because a retraction may bring any row to the top. If the input is append-only, it
 /// stores only the rows that it shows. If it also emits ranks, it stores the rows shown at the last barrier and those
 /// that may be shown at the next.
+///
+/// The *barrier* is the end of an epoch.
 final class TopNOperator: Operator {
     private typealias Entry = OrderedRows.Entry
 
@@ -15,16 +17,16 @@ final class TopNOperator: Operator {
     private var slots: [Int32] = []
     private var partitions = StateArray<Partition>()
     private var touched: [(slot: Int32, shown: [Shown])] = []
-    /// With ranks: this epoch's changes of the rows in shown ranks, as if no rank had moved.
+    /// With ranks, this has the epoch's changes to rows in shown ranks, as if no rank had moved.
     private var inRanks = Changes()
     private var pace = ExpiryPace()
-    /// Arrays that are empty, but keep their room.
+    /// Empty arrays that keep their capacity for reuse.
     private var spareShown: [[Shown]] = []
 
     private struct Partition: BitwiseCopyable {
         /// The index in `touched`, or −1.
         var touched: Int32 = -1
-        /// If the input is append-only and ranked: a row behind the last one can never be shown.
+        /// Whether no row after the last stored row can ever be shown. It matters only for ranks of append-only input.
         var isFull: Bool = false
     }
 
@@ -62,7 +64,7 @@ final class TopNOperator: Operator {
 
     private var isRanked: Bool { spec.ranking != .rowNumber }
 
-    /// With ranks, peers are equal. Otherwise only identical rows are.
+    /// Compares two rows. With ranks, peers are equal. Otherwise only identical rows are equal.
     private func order(_ a: Entry, _ b: Entry) -> Int {
         isRanked ? rows.store.compare(by: spec.orderBy, a.row, b.row) : rows.compare(a, b)
     }
@@ -108,7 +110,8 @@ final class TopNOperator: Operator {
         return nil
     }
 
-    /// With ranks, `end` is the position behind the last row shown, if no later row can ever be.
+    /// Returns the rows that a partition shows. With ranks, `end` is the position after the last shown row, or nil
+    /// while later rows could still be shown.
     private func shown(_ slot: Int32) -> (rows: [Shown], end: Int?) {
         var shown: [Shown] = spareShown.popLast() ?? []
         guard isRanked else {
@@ -183,7 +186,7 @@ final class TopNOperator: Operator {
         for rows in Consolidation.consolidate([all], types: columns.map(\.type)) { emit(rows) }
     }
 
-    /// Both lists are in order, so one pass finds what is in only one of them.
+    /// Notes the difference between the old and the new shown rows. Both lists are in order, so one pass finds it.
     private func compare(_ before: [Shown], _ now: [Shown], _ slot: Int32, _ changes: inout Changes) {
         func note(_ shown: Shown, _ sign: Int64) {
             guard isRanked else { return changes.append(shown.entry.row, shown.number, sign) }

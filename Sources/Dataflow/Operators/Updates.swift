@@ -1,3 +1,7 @@
+// Helpers for *updates*. In a stream of changes, an update is the retraction of a row that is directly followed by its
+// replacement. Keeping the two together lets operators drop updates that change nothing, and skip the views that read
+// none of the changed columns.
+
 /// A set of a row's columns, such as those that an update changes. Columns beyond the first 128 share the bits of
 /// earlier columns, so the set may claim to contain more columns than were inserted.
 struct ColumnSet: Equatable {
@@ -13,13 +17,13 @@ struct ColumnSet: Equatable {
 
     mutating func formUnion(_ other: ColumnSet) { bits |= other.bits }
 
-    /// Whether a change of these columns makes a difference to a reader of the others.
+    /// Whether a change of these columns matters to a reader of the columns in `read`.
     func concerns(_ read: ColumnSet) -> Bool { bits == .max || bits & read.bits != 0 }
 }
 
 extension Delta {
-    /// An *update* is a retraction that its replacement follows at once. Tables and aggregates emit their changes so, and
-    /// most operators keep the order. This leaves out the updates whose two rows are the same. nil if no row is left.
+    /// Leaves out the updates whose two rows are the same. Returns nil if no row is left. Tables and aggregates emit
+    /// each retraction directly before its replacement, and most operators keep that order.
     func withoutEmptyUpdates() -> Delta? {
         guard count > 1, let weights else { return self }
         return withUnsafeTemporaryAllocation(of: Bool.self, capacity: count - 1) { isSame in
@@ -37,9 +41,10 @@ extension Delta {
         }
     }
 
-    /// Emits the rows with these numbers. For `~n` it takes row n of `old` back.
+    /// Emits the rows whose numbers are in `changes`. An entry `~n` retracts row n of `old`.
     ///
-    /// A few changes keep their order in one batch. That copies value by value, so many come in two batches.
+    /// A few changes are emitted in their order, in one batch. That needs a slow copy value by value, so many changes
+    /// are emitted as one batch of retractions and one of insertions.
     func emit(_ changes: UnsafeBufferPointer<Int32>, old: Delta, _ emit: (Delta) -> Void) {
         let retractions = changes.count { $0 < 0 }
         if retractions > 0, retractions < changes.count, old.count <= 256, old.byteCount + byteCount <= 1 << 16 {

@@ -3,9 +3,9 @@
 /// insertion.
 final class UpsertOperator: Operator {
     let key: [Int]
-    /// A row does not replace one that has a greater value in this column. NULL is the least.
+    /// If set, a row does not replace a row that has a greater value in this column. NULL is the least value.
     private let newestBy: Int?
-    /// Where the rows have their records' partitions. nil if they do not.
+    /// The column with the partition of each row's record, or nil if the rows have no such column.
     private let partitionColumn: Int?
     let keys: KeyTable
     let rows: RowStore
@@ -20,13 +20,14 @@ final class UpsertOperator: Operator {
     /// The arrays for the next flush. They are empty, but keep their room.
     private var keptNumbers: [Int32] = []
     private var keptWeights: [Int64] = []
-    /// One that the reader has forgotten. Its arrays are used again.
+    /// A change that the reader no longer needs. Its arrays are used again.
     var spentChange: TableRows.Change?
-    /// Set if queries read the rows. It then decides when replaced rows go.
+    /// Set if queries read the rows. The reader then decides when replaced rows are freed.
     weak var reader: TableRows?
-    /// Queries read it after its worker has stopped, so it must not change again.
+    /// Whether queries read this operator after its worker has stopped. It must then not change again.
     var isLent: Bool = false
-    /// Set once another version of its table has taken the rows. A snapshot that has begun before still reads them here.
+    /// Set once another version of the table has taken over the rows. A snapshot that began earlier still reads the
+    /// rows through this operator.
     private var successor: (operation: UpsertOperator, columns: PreviousColumns)?
 
     private static let untouched: Int32 = -2
@@ -40,7 +41,7 @@ final class UpsertOperator: Operator {
         rows = RowStore(types: types)
     }
 
-    /// Where the rows of a source have their records' partitions. The offsets follow.
+    /// Finds the column in which the rows of a source have their records' partitions. The column of offsets follows it.
     static func partitionColumn(among types: [DataType]) -> Int? {
         let metadata: [DataType] = TableSchema.metadataColumns.map(\.type)
         let first: Int = types.count - metadata.count - (types.last == .integer ? 1 : 0)
@@ -67,7 +68,7 @@ final class UpsertOperator: Operator {
         return (next, back)
     }
 
-    /// An operator with the same keys in the same slots, as if the other had flushed. It only reads the other one.
+    /// Copies another operator, with the same keys in the same slots, as if it had flushed. `other` is not changed.
     init(copying other: UpsertOperator) {
         (key, newestBy) = (other.key, other.newestBy)
         partitionColumn = other.partitionColumn
@@ -151,7 +152,7 @@ final class UpsertOperator: Operator {
         current[index] = number
     }
 
-    /// Replaces a new row by one that has the stored row's values in the columns that it keeps.
+    /// Completes a partial update: the new row gets the stored row's values in the columns that `weight` says to keep.
     private func merge(_ number: Int32, with stored: Int32, _ weight: Int64) -> Int32 {
         let columns: [Column] = rows.types.indices.map { column in
             withUnsafePointer(to: UpsertWeight.keeps(column, weight) ? stored : number) {
@@ -175,14 +176,14 @@ final class UpsertOperator: Operator {
         return rows.isNull(column: column, row: number) || rows.compare(column: column, number, stored) < 0
     }
 
-    /// Whether the stored row stays, because its record was appended later. That is only asked across partitions: a key lies in
-    /// several if its table had another key before, or shares its topic.
+    /// Whether the stored row stays, because its record was appended later. That is only tested across partitions. A
+    /// key lies in several partitions if its table had another key before, or shares its topic.
     @inline(__always)
     private func isOvertaken(_ number: Int32, by stored: Int32, isDeletion: Bool) -> Bool {
         guard stored >= 0, let partition: Int = partitionColumn,
             rows.integer(column: partition, row: number) != rows.integer(column: partition, row: stored)
         else { return false }
-        // The append time, and in some tables the place in the request.
+        // The records are compared by append time, and in some tables also by their position in the request.
         let order: Int? = (partition + 2..<rows.types.count).lazy.map { self.rows.compare(column: $0, number, stored) }
             .first { $0 != 0 }
         guard order ?? 0 < 0 else { return false }
@@ -220,7 +221,7 @@ final class UpsertOperator: Operator {
 
     override var flushesParts: Bool { true }
 
-    /// With more keys, looking for unchanged columns costs more than entering the views.
+    /// With more changed keys than this, looking for unchanged columns costs more than passing the rows to the views.
     private static var comparedKeysMax: Int { 256 }
 
     override var changedColumns: ColumnSet {

@@ -1,3 +1,7 @@
+// Turns the records of a table with a primary key into the history of its rows, for joins with `FOR SYSTEM_TIME AS OF`.
+// `VersionsOperator` emits each version of a row with the time from which it counts. That time depends on the watermark
+// at each record, so `RecordsOperator` supplies the records with their watermarks.
+
 /// An operator that gets its rows from ``Worker/push(records:source:)``, because the rows of its input lack their
 /// watermarks.
 final class RecordsOperator: Operator {
@@ -21,15 +25,18 @@ extension Worker {
     }
 }
 
-/// See ``OperatorKind/Versions``. It follows each key's row as ``UpsertOperator`` does, but passes on every step.
+/// Tracks each key's row as ``UpsertOperator`` does, but emits every version. See ``OperatorKind/Versions``.
 ///
-/// - A version counts from its event time. If that is late, it counts from the earliest time that is not.
-/// - A deletion has no time. It counts from just after the watermark and all versions of its key. If the row came
-///   within a minute of its time, event times follow the clock, so it counts from its append time at the earliest.
-/// - No version counts from before an earlier deletion of its key. So deleted keys stay here.
+/// A version counts from its event time. If the record is late, the version counts from the earliest time that is not
+/// late.
 ///
-/// For a lookup, each version counts from its append time instead. The rows of a first load, and those whose records the
-/// retention has deleted, count from the beginning of time.
+/// A deletion has no event time. It counts from just after the watermark and all versions of its key. If the deleted
+/// row arrived within a minute of its event time, event times follow the clock, so the deletion counts from its append
+/// time at the earliest. No version counts from before an earlier deletion of its key, so deleted keys stay in the
+/// state.
+///
+/// For a lookup, each version counts from its append time instead. The rows of a first load, and the rows whose records
+/// the retention has deleted, count from the beginning of time.
 final class VersionsOperator: Operator {
     private struct State {
         /// The last row; −1 for none.
@@ -44,13 +51,15 @@ final class VersionsOperator: Operator {
     private let keys: KeyTable
     private let rows: RowStore
     private var states: ContiguousArray<State> = []
-    /// The versions to emit: the rows with their values and with their records' places, and the two last columns.
+    /// The versions to emit. Each has a row with its values, a row with its record's metadata, and the two last
+    /// columns.
     private var made: (values: [Int32], records: [Int32], since: [Int64], isLive: [Bool]) = ([], [], [], [])
 
-    /// The rows that it has begun with, and has yet to emit.
+    /// The initial rows that have not been emitted yet.
     private var earlier: [Int32] = []
 
-    /// Set once an operator over another version of the table has taken the state. A snapshot that has begun before still reads it here.
+    /// Set once an operator over another version of the table has taken over the state. A snapshot that began earlier
+    /// still reads the state through this operator.
     private var successor: (operation: VersionsOperator, columns: PreviousColumns)?
 
     convenience init(_ spec: OperatorKind.Versions, types: [DataType]) {
@@ -144,7 +153,7 @@ final class VersionsOperator: Operator {
             let time: Int64 = time(of: record, watermarks[place], after: state)
             let since: Int64 = max(time, spec.time?.earliest(after: watermarks[place]) ?? .min, state.deleted)
             if state.isLive, isOlder(record, than: state.row) {
-                // The table ignores it. By its own time, it may still have a place among the earlier versions.
+                // The table ignores this record. By its event time, it may still belong among the earlier versions.
                 if spec.newestBy == timeColumn, since == time { add(row, record, since, isLive: true) }
                 leaving.append(row)
                 continue

@@ -1,10 +1,11 @@
-/// Tells in every epoch how far this worker has read some tables: one row with a bigint for each.
+/// Reports in every epoch how far this worker has read some tables in event time, as one row with a watermark for each
+/// table. Operators that wait for a time combine the reports of all workers with a ``WatermarkTally``.
 ///
 /// A value is the least watermark of the worker's partitions. It is `Int64.min` while one of them has none, and
-/// `Int64.max` if the worker reads no partition of the table. The rows are messages, not changes: only gates read them.
+/// `Int64.max` if the worker reads no partition of the table. The rows are messages, not changes of a relation.
 final class WatermarkOperator: Operator {
     let watched: [RelationID]
-    /// Set before each flush.
+    /// The watermark of each table. The worker sets it before each flush.
     var reached: [RelationID: Int64] = [:]
 
     init(_ tables: [RelationID]) { watched = tables }
@@ -27,7 +28,8 @@ struct WatermarkTally {
         }
     }
 
-    /// The least of all tables. `Int64.min` if one has no watermark, or if nobody reads it.
+    /// Returns the least watermark of all tables, and resets the tally. The result is `Int64.min` if a table has no
+    /// watermark, or if no worker reads it.
     mutating func take() -> Int64 {
         defer { least = [] }
         return least.contains(.max) ? .min : least.min() ?? .min

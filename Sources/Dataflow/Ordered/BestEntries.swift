@@ -20,7 +20,7 @@ package final class BestEntries {
 
     var byteCount: Int { known.byteCount }
 
-    /// If several are equally good, the first. nil if the range is empty.
+    /// Returns the best entry of a range, or the first of several that are equally good. nil if the range is empty.
     package func best(in range: Range<Int>, of slot: Int32) -> Entry? { best(in: range, below: lists.root(of: slot)) }
 
     @inline(__always)
@@ -47,8 +47,8 @@ package final class BestEntries {
         return known[child.id].best
     }
 
-    /// Visits the entries of a range that are good enough, with their positions. Whatever is better than such a one must
-    /// be good enough too. Returns false if `body` did.
+    /// Visits the entries of a range that `isGood` accepts, with their positions. An entry that is better than an
+    /// accepted entry must be accepted too. Returns false if `body` did.
     @discardableResult
     package func forEach(
         _ slot: Int32, _ range: Range<Int>, isReversed: Bool = false, where isGood: (Entry) -> Bool,

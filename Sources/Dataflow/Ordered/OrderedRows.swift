@@ -1,6 +1,8 @@
-/// The rows of each key, in order, with weights that are not zero. Within an epoch, a weight may be negative.
+/// Stores the rows of each key in sorted order, for top-N, window functions and all other operators that need an order.
+/// Each row has a weight that is not zero. Within an epoch, a weight may be negative.
 ///
-/// All operators that keep rows in order use it. See docs/decisions/0095-ordered-state.md.
+/// A key is identified by its *slot*, the small integer that a ``KeyTable`` gives it. See
+/// docs/decisions/0095-ordered-state.md.
 final class OrderedRows {
     /// An entry's value is the row's weight.
     typealias Entry = RowLists.Entry
@@ -8,15 +10,15 @@ final class OrderedRows {
     let store: RowStore
     let lists = RowLists()
     private let order: [SortKey]
-    /// These columns break the ties that `order` leaves. Rows that are identical in them are one.
+    /// These columns break the ties that `order` leaves. Rows that are identical in these columns are merged.
     private let whole: Range<Int>
-    /// Whether a place says all about its row, unless it is the least or the greatest one.
+    /// Whether an entry's `place` determines its whole row, unless the place is the least or the greatest number.
     private let isOneNumber: Bool
-    /// Tells snapshots of the changes. nil if the rows are in none.
+    /// Records the changes for snapshots. nil if the rows are not recorded in a journal.
     private(set) var notes: RowJournal.Notes?
     /// Rows that are in no list any more. They can be read until ``tidy()``.
     private var leaving: [Int32] = []
-    /// The entries of the last small batch. The next one uses the array again.
+    /// The entries of the last small batch. The next batch uses the array again.
     private var entries: [Entry] = []
 
     init(types: [DataType], order: [SortKey], whole: Range<Int>? = nil) {
@@ -31,7 +33,8 @@ final class OrderedRows {
         note(in: RowJournal(keys))
     }
 
-    /// With a `list`, they are a further list of the journal's table, whose owner decides which keys are large.
+    /// Records all changes in `journal`. With a `list`, the rows are a further list of the journal's table, whose owner
+    /// decides which keys are large.
     func note(in journal: RowJournal, list: Int? = nil) { notes = RowJournal.Notes(journal, store, list: list) }
 
     var byteCount: Int { store.byteCount + lists.byteCount + (notes?.ownByteCount ?? 0) }
@@ -39,7 +42,7 @@ final class OrderedRows {
     @inline(__always)
     func count(of slot: Int32) -> Int { lists.count(of: slot) }
 
-    /// Only identical rows are equal.
+    /// Compares two entries in the lists' order. Only identical rows are equal.
     @inline(__always)
     func compare(_ a: Entry, _ b: Entry) -> Int {
         if a.place != b.place { return a.place < b.place ? -1 : 1 }
@@ -81,7 +84,7 @@ final class OrderedRows {
         return weights.withValues(as: Int64.self) { store(rows.columns, count: rows.count, weights: $0) }
     }
 
-    /// A row is no longer needed after the next ``tidy()``.
+    /// Marks a row to be freed by the next ``tidy()``.
     func release(_ row: Int32) { leaving.append(row) }
 
     /// Adds a stored row to a list. Returns the number under which it can be read until ``tidy()``.
@@ -122,7 +125,7 @@ final class OrderedRows {
         remove(range, of: slot, isNoted: notes?.takes(slot, rows: count(of: slot) - range.count) == true)
     }
 
-    /// Removes all rows of a key, and the key itself.
+    /// Removes all rows of a key that is being dropped. The caller removes the key from its table.
     func removeAll(of slot: Int32) { remove(0..<count(of: slot), of: slot, isNoted: notes?.journal.isCopying == true) }
 
     private func remove(_ range: Range<Int>, of slot: Int32, isNoted: Bool) {

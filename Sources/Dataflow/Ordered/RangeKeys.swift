@@ -1,5 +1,5 @@
-/// Values as 64-bit numbers in SQL's order, for a first comparison: if `a <= b`, the number of `a` is not greater than
-/// that of `b`.
+/// Maps values to 64-bit numbers that keep SQL's order, so that sorting and searching can mostly compare integers. If
+/// `a <= b`, the number of `a` is not greater than that of `b`.
 ///
 /// Different values may have the same number, so a search must check what it finds.
 enum RangeKeys {
@@ -22,7 +22,7 @@ enum RangeKeys {
         }
     }
 
-    /// The nearest double of a long numeric would take much longer.
+    /// Maps a numeric to its whole millionths. Finding the nearest double of a long numeric would take much longer.
     private static func millionths(_ value: Decimal) -> Int64 {
         guard value.isNarrow else {
             guard value.isWide else { return value.isNaN || value.mantissa > 0 ? .max : .min }
@@ -74,7 +74,7 @@ enum RangeKeys {
         }
     }
 
-    /// Doubles in order: −0.0 is 0.0, and NaN is above all.
+    /// Maps doubles to integers in the same order. −0.0 equals 0.0, and NaN is above all.
     private static func key(_ value: Double) -> Int64 {
         if value.isNaN { return .max }
         let bits = Int64(bitPattern: (value == 0 ? 0 : value).bitPattern)
@@ -90,7 +90,7 @@ enum RangeKeys {
         }
     }
 
-    /// The first eight bytes, with zeros behind shorter texts.
+    /// Maps a text to the first eight bytes after the prefix. Shorter texts are padded with zeros.
     private static func beginning(_ whole: UnsafeBufferPointer<UInt8>, after prefix: [UInt8]) -> Int64 {
         guard whole.starts(with: prefix) else { return whole.lexicographicallyPrecedes(prefix) ? .min : .max }
         let text = UnsafeBufferPointer(rebasing: whole[prefix.count...])

@@ -1,4 +1,5 @@
-/// Reads and changes one list of a ``RowLists`` at a time. Access near the last position takes constant time.
+/// Reads and changes one list of a ``RowLists`` at a time. It remembers the current leaf of the list's B-tree, so that
+/// access near the last position takes constant time, as window functions need it.
 struct RowCursor {
     typealias Entry = RowLists.Entry
 
@@ -11,7 +12,7 @@ struct RowCursor {
 
     init(_ lists: RowLists) { self.lists = lists }
 
-    /// Call it also when anything else has changed the lists.
+    /// Selects the list of a slot. Call it again whenever anything but this cursor has changed the lists.
     @inline(__always)
     mutating func move(to slot: Int32) {
         self.slot = slot
@@ -41,7 +42,7 @@ struct RowCursor {
         move(to: slot)
     }
 
-    /// As ``RowLists/search(_:passing:)``. It takes the logarithm of the distance from `guess`.
+    /// Works like ``RowLists/search(_:passing:)``, in a time that is logarithmic in the distance from `guess`.
     @inline(__always)
     mutating func search(near guess: Int, passing isBefore: (Entry) -> Bool) -> Int {
         var low: Int = min(guess, count)

@@ -1,12 +1,14 @@
-/// A list of entries for each slot. Any position is read, inserted or removed in logarithmic time.
+/// Keeps an ordered list of row references for each key, for operators such as top-N and window functions. A key is
+/// identified by its *slot*, a small integer. Any position is read, inserted or removed in logarithmic time.
 ///
 /// A list is a B-tree whose nodes count their entries, and a short list is one small leaf. All nodes lie in two blocks
 /// of ``StateMemory``. So a key costs no allocation, and may be larger than memory.
 package final class RowLists {
     package struct Entry: BitwiseCopyable {
-        /// A first comparison: an entry that comes later never has a lower one. See ``RangeKeys``.
+        /// The row's sort key as a number, for a quick comparison. A later entry never has a lower place. See
+        /// ``RangeKeys``.
         package var place: Int64
-        /// Usually the row's weight. Nodes know its sum.
+        /// Usually the row's weight. Each node knows the sum of the values below it.
         package var value: Int64
         package var row: Int32
 
@@ -30,11 +32,11 @@ package final class RowLists {
         var all: Range<Int> { 0..<Int(count) }
     }
 
-    /// A node, as its parent knows it. None is empty.
+    /// A parent's record of one of its child nodes. No child is empty.
     struct Child: BitwiseCopyable {
         /// The stamp changes whenever anything below this node changes.
         fileprivate(set) var stamp: UInt64
-        /// Its first entry, with the sum of all values.
+        /// The node's first entry, whose `value` is replaced by the sum of all values below the node.
         fileprivate var first: Entry
         fileprivate(set) var node: Node
 
@@ -79,7 +81,7 @@ package final class RowLists {
         roots.prefetch(slots)
         for slot in slots where roots[Int(slot)].count > 0 && roots[Int(slot)].height == 0 {
             entries.prefetch(Int(roots[Int(slot)].start))
-            // A search begins with the last one.
+            // A search begins with the last entry.
             entries.prefetch(Int(roots[Int(slot)].start) &+ Int(roots[Int(slot)].count) &- 1)
         }
     }
@@ -108,7 +110,7 @@ package final class RowLists {
         UnsafeBufferPointer(start: entries.address(unchecked: Int(node.start)), count: Int(node.length))
     }
 
-    /// The end belongs to the last child.
+    /// Finds the child that has a position. The position after the last entry belongs to the last child.
     private func child(of node: Node, at position: Int) -> (index: Int, start: Int) {
         var index: Int = Int(node.start)
         var start: Int = 0
@@ -128,8 +130,8 @@ package final class RowLists {
         return (index, start)
     }
 
-    /// The first position whose entry is not `before`, or the end. Those that are must all come first. The closure
-    /// must not read `value`.
+    /// Returns the first position whose entry fails `isBefore`, or the end. All entries that pass must come first. The
+    /// closure must not read `value`.
     @inline(__always)
     package func search(_ slot: Int32, passing isBefore: (Entry) -> Bool) -> Int {
         var node: Node = roots[Int(slot)]
@@ -144,7 +146,7 @@ package final class RowLists {
         return position &+ Self.search(leaf.count) { isBefore(leaf[$0]) }
     }
 
-    /// It tries the last one first, because most rows come in order.
+    /// A binary search that tries the last element first, because most rows arrive in order.
     @inline(__always)
     private static func search(_ count: Int, passing isBefore: (Int) -> Bool) -> Int {
         var low: Int = 0
@@ -202,8 +204,8 @@ package final class RowLists {
         return nil
     }
 
-    /// Passes on some positions below a node: whole children where it can, and else runs of entries. Each comes with its
-    /// first position, plus `offset`.
+    /// Covers a range of positions below a node with whole children where possible, and otherwise with runs of entries.
+    /// Each is passed on with its first position, plus `offset`.
     func cover(
         _ range: Range<Int>, of node: Node, offset: Int = 0, isReversed: Bool = false,
         entries run: (UnsafeBufferPointer<Entry>, Int) -> Void, children whole: (Child, Int) -> Void
@@ -254,7 +256,7 @@ package final class RowLists {
         leaf.count &+= 1
     }
 
-    /// Returns the node that follows it, if it was too large.
+    /// Inserts an entry below a node. If the node had to be split, the result is its new right sibling.
     private func insert(_ entry: Entry, at position: Int, below node: inout Node) -> Node? {
         guard node.height > 0 else { return insert(entry, at: position, inLeaf: &node) }
         let (index, start) = child(of: node, at: position)

@@ -1,4 +1,6 @@
-/// Finds the stored rows of a key that can match a row by inequalities: those whose spans (``JoinSpans``) overlap its own.
+/// An interval index for joins with inequalities, so that a row need not be compared with all stored rows of its key.
+/// ``JoinSpans`` gives each row a span of numbers, and this index finds the stored rows whose spans overlap a given
+/// span.
 final class SpanIndex {
     typealias Span = JoinSpans.Span
 
@@ -10,14 +12,14 @@ final class SpanIndex {
     }
 
     let spans: JoinSpans
-    /// An entry has a span's low end as its place, and the high one as its value.
+    /// The spans of each key. An entry's `place` is the span's low end, and its `value` is the high end.
     private let lists = RowLists()
     private let highest: BestEntries
     /// The lower end of each row's span, by row number.
     private var lows = StateArray<Int64>()
-    /// No span was ever longer.
+    /// The width of the widest span so far.
     private var widest: UInt64 = 0
-    /// What all texts in the spans begin with, such as a year or an address. nil before the first.
+    /// The common prefix of all texts in the spans, such as a year or an address. nil before the first text.
     private(set) var prefix: [UInt8]?
     private var slotEnd: Int32 = 0
 
@@ -28,7 +30,7 @@ final class SpanIndex {
 
     var byteCount: Int { lists.byteCount + highest.byteCount + lows.byteCount }
 
-    /// Rows of the store, each with the slot of its key.
+    /// Adds rows of the store to the index. Each comes with the slot of its key.
     func insert(_ rows: [(number: Int32, slot: Int32)], of store: RowStore) {
         lows.grow(to: Int(store.rowEnd), with: 0)
         for start in stride(from: 0, to: rows.count, by: Delta.rowsMax) {

@@ -1,13 +1,15 @@
-/// What a processor keeps for each key: some bytes, and the time of its next timer.
+/// Stores the state of a ``KeyedProcessor``, a user's function that handles the rows of each key in order. For each
+/// key, it has some bytes that only the processor understands, and the time of the key's next timer.
 final class KeyStates {
     private struct Entry {
-        /// A short state lies here.
+        /// A short state is stored inline, in these words.
         var words: (UInt64, UInt64, UInt64) = (0, 0, 0)
         var length: UInt32 = 0
         /// The row of a long state in ``long``; −1 for none.
         var row: Int32 = -1
         var wake: Int64 = .max
-        /// When ``timers`` names the key. That is not after ``wake``: a timer that is put off costs nothing.
+        /// The time under which ``timers`` lists the key. It may be before ``wake``, so that postponing a timer costs
+        /// nothing.
         var queued: Int64 = .max
     }
 
@@ -36,7 +38,7 @@ final class KeyStates {
 
     func stateBytes(of slot: Int32) -> Int { Int(entries[Int(slot)].length) }
 
-    /// The keys with a timer up to this time, each once. They are about to change, and must all get new states.
+    /// Returns the keys with a timer up to this time, each once. The caller must give all of them new states.
     func due(through limit: Int64) -> [Int32] {
         var slots: [Int32] = []
         while let item: TimeHeap.Item = timers.pop(through: limit) {
@@ -113,7 +115,7 @@ final class KeyStates {
         dropEmpty(slots)
     }
 
-    /// Forgets those of the keys that have no state.
+    /// Removes the keys among `slots` that have no state.
     func dropEmpty(_ slots: some Sequence<Int32>) {
         for slot in slots where entries[Int(slot)].length == 0 {
             entries[Int(slot)] = Entry()

@@ -1,11 +1,12 @@
-/// A user's logic that takes the rows of each key in order, keeps a state for the key, and gives rows.
+/// The interface of a user's stateful stream function, which takes the rows of each key in order, keeps a state for the
+/// key, and emits rows. Plug-ins and `MATCH_RECOGNIZE` implement it, and ``ProcessOperator`` runs it.
 ///
-/// It keeps nothing itself: each call gets the states of its keys as bytes, and returns the new ones. Its timers are
-/// part of the state. The operator knows only when the next one is due.
+/// The processor keeps nothing itself: each call gets the states of its keys as bytes, and returns the new states. Its
+/// timers are part of the state. The operator knows only when the next timer is due.
 package protocol KeyedProcessor: Sendable {
     var signature: PluginSignature { get }
 
-    /// Any worker's thread may call it. If it throws, all rows of the call have failed.
+    /// Processes the rows of some keys, on any worker's thread. If it throws, all rows of the call have failed.
     func run(_ call: ProcessorCall) throws(RowFailure) -> ProcessorAnswer
 }
 
@@ -28,7 +29,7 @@ package struct ProcessorAnswer {
     package struct Failure {
         package var key: Int
         package var time: Int64
-        /// Among all rows of the call. nil for a timer.
+        /// The index among all rows of the call, or nil for a timer.
         package var row: Int?
         package var reason: RowFailure
         /// The earliest time of a result that could be different without the failure. nil if it changes no other result.
@@ -40,13 +41,13 @@ package struct ProcessorAnswer {
         }
     }
 
-    /// The new state of each key, as bytea. An empty one is forgotten, with its timers.
+    /// The new state of each key, as bytea. A key with an empty state is forgotten, with its timers.
     package var states: Column
     /// For each key, the time of its next timer. `Int64.max` for none.
     package var wakes: [Int64]
     /// For each key, how many of its rows were taken. A processor that stops early is called again for the rest.
     package var taken: [Int32]
-    /// The key and the time of each row that it gives. Within a key, the times ascend.
+    /// The key and the time of each output row. Within a key, the times ascend.
     package var keys: [Int32]
     package var times: [Int64]
     package var columns: [Column]
@@ -64,7 +65,7 @@ package struct ProcessorAnswer {
 extension PluginRegistry {
     package static func processor(key: String) -> (any KeyedProcessor)? { entry(key: key)?.body as? any KeyedProcessor }
 
-    /// The newest version, or for `name@2` that version.
+    /// Finds the newest version of a processor, or for a name such as `name@2` that version.
     package static func processor(named name: String) -> (any KeyedProcessor)? {
         candidates(named: name, kind: .processor).max { $0.signature.version < $1.signature.version }?.body
             as? any KeyedProcessor

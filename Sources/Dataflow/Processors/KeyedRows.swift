@@ -1,16 +1,17 @@
-/// Rows by key, and within a key by time and then by the order for ties.
+/// Groups an epoch's rows by key, and sorts each key's rows by time and then by the order for ties. A
+/// ``KeyedProcessor`` must see its rows in this order, however they have arrived.
 struct KeyedRows {
     struct Item {
         var time: Int64
         var row: Int32
     }
 
-    /// A key, and those of the ``items`` that it has still to take.
+    /// A key, and the range of ``items`` that it has yet to process.
     struct Group {
         var slot: Int32
         var next: Int32 = 0
         var end: Int32 = 0
-        /// The time of the last row that it gave, and the number of that row among those of its time.
+        /// The time of the key's last output row, and the number of that row among the output rows of the same time.
         var lastTime: Int64 = .min
         var lastNumber: Int64 = 0
     }
@@ -58,7 +59,7 @@ struct KeyedRows {
         sort(TieOrder(spec.tieBy, columns))
     }
 
-    /// Puts the rows of each group together. Before, a group's end is the number of its rows.
+    /// Puts the rows of each group together. On entry, each group's `end` is the number of its rows.
     private static func items(times: Column, of places: [Int32], _ groups: inout [Group]) -> [Item] {
         var ends: [Int32] = Array(repeating: 0, count: groups.count)
         var total: Int32 = 0
@@ -90,7 +91,8 @@ struct KeyedRows {
     }
 }
 
-/// Compares rows by sort keys. The order of arrival has only plain integers and times, which it reads where they lie.
+/// Compares rows by sort keys. Leading keys that are ascending integers or times without NULLs, such as those for the
+/// order of arrival, are read directly from their columns.
 private final class TieOrder {
     private struct Plain {
         let values: UnsafeRawPointer
@@ -104,7 +106,7 @@ private final class TieOrder {
     }
 
     private let columns: [Column]
-    /// The first keys, as far as they are plain.
+    /// The leading keys that can be read directly.
     private let plain: [Plain]
     private let others: [SortKey]
 

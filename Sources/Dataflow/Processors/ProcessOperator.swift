@@ -1,6 +1,7 @@
-/// Runs a ``KeyedProcessor``. Rows wait until the watermark has made their time final. At the barrier, each key then
-/// takes its rows and timers up to that time, in order. So the rows that come out depend only on the watermark, and
-/// not on where epochs or batches are cut.
+/// Runs a ``KeyedProcessor``, a user's stateful function or a `MATCH_RECOGNIZE`, on the rows of each key in the order
+/// of their event times. Rows wait until the watermark says that no earlier row can arrive. At the end of the epoch
+/// (the *barrier*), each key then processes its rows and timers up to that time. So the output depends only on the
+/// watermark, and not on where epochs or batches are cut.
 final class ProcessOperator: Operator {
     private let spec: OperatorKind.Process
     private let types: [DataType]
@@ -11,21 +12,21 @@ final class ProcessOperator: Operator {
     /// The states of the keys. If ``cold`` is set, only the keys of one batch are here.
     private var states: KeyStates
     private var cold: ColdKeyStates?
-    /// nil if keys go on after a failure.
+    /// The keys that have stopped at a failure. nil if keys go on after a failure.
     private let stopped: StoppedKeys?
     /// Results that a failure of the same time may still hold back, because their key has further rows or timers to take.
     private var undecided: [Delta] = []
-    /// All rows of a query, some of which may be taken back before its end.
+    /// All rows of a query. They are held until its end, because some may still be retracted.
     private var unsettled: (rows: [Delta], bytes: Int) = ([], 0)
     private var tally: WatermarkTally = WatermarkTally()
     /// Scratch space for ``KeyedRows``.
     private var places: [Int32] = []
 
-    /// A call has at most so many rows and keys.
+    /// The most rows and the most keys in one call.
     private static let (callRowsMax, callKeysMax): (Int32, Int) = (8192, 1024)
-    /// The states of a call, or of a snapshot's block, have at most so many bytes. A key with more is alone in it.
+    /// The most bytes of states in one call, or in one block of a snapshot. A key with a larger state goes alone.
     private static let callBytesMax: Int = 16 << 20
-    /// At the end of a query, keys may be called so often for their timers alone.
+    /// At the end of a query, keys may be called this many times for their timers alone.
     private static let lastCallsMax: Int = 256
 
     init(_ spec: OperatorKind.Process, types: [DataType]) throws(GraphError) {
@@ -129,7 +130,7 @@ final class ProcessOperator: Operator {
         return hotTables[1]
     }
 
-    /// No more rows come up to this time. nil if there is none.
+    /// Returns the time up to which no more rows can arrive, or nil if there is no such time yet.
     private func finalTime() -> Int64? {
         guard let delay: Int64 = spec.delay else {
             let rows: [Delta] = unsettled.rows
@@ -171,7 +172,8 @@ final class ProcessOperator: Operator {
         return group.next == group.end && (wake > until || wake == .max)
     }
 
-    /// One call for some groups. A key with too many rows is alone in it, and gets the first of them.
+    /// Calls the processor once for some groups. A key with too many rows is alone in its call, and gets only its first
+    /// rows.
     private func call(_ open: [Int], _ rows: inout KeyedRows, until: Int64, isEndless: Bool, _ emit: (Delta) -> Void) {
         var (picked, ends, isWhole): ([Int32], [Int32], Bool) = ([], [], true)
         for place in open {
@@ -219,7 +221,8 @@ final class ProcessOperator: Operator {
         stopped.stop(spec.rows(keys: keys, times: own.compactMap(\.firstEffect), types: types))
     }
 
-    /// All rows of a call fail. So does a timer that is due, and it ends the other timers of its key.
+    /// Builds the answer for a call that has thrown. All its rows fail. A due timer fails too, which cancels the other
+    /// timers of its key.
     private func refusal(of call: ProcessorCall, _ slots: [Int32], _ reason: RowFailure) -> ProcessorAnswer {
         var answer: ProcessorAnswer = ProcessorAnswer(
             states: call.states, wakes: slots.map(states.wake), taken: [], keys: [], times: [], columns: [],
@@ -237,7 +240,7 @@ final class ProcessOperator: Operator {
         return answer
     }
 
-    /// A dead letter shows the key, the time and the arguments. A timer has none.
+    /// Reports failures as dead letters, which show the key, the time and the arguments. A timer has no arguments.
     private func report(_ failures: [ProcessorAnswer.Failure], of call: ProcessorCall, _ slots: [Int32]) {
         for isTimer in [false, true] {
             let own: [ProcessorAnswer.Failure] = failures.filter { ($0.row == nil) == isTimer }
@@ -303,7 +306,8 @@ final class ProcessOperator: Operator {
 
     // MARK: state
 
-    /// The rows that wait, each key with its state and its next timer, and the stopped keys. All begin with the input's columns.
+    /// The tables of the waiting rows, of each key's state and next timer, and of the stopped keys. All their rows
+    /// begin with the input's columns.
     override var tables: [StateTable] {
         let hot: [StateTable] = hotTables
         let failed: [StateTable] = stopped.map { [$0.table] } ?? []

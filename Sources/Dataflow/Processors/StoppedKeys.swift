@@ -1,6 +1,6 @@
-/// The keys of a ``ProcessOperator`` for which a row has failed, each with the time of its first failure.
+/// Remembers the keys for which a row has failed in a ``ProcessOperator``, each with the time of its first failure.
 ///
-/// The state of such a key is unknown from that time on, so the operator holds back all rows that the key gives from then on.
+/// The state of such a key is unknown from that time on, so the operator holds back all later output of the key.
 final class StoppedKeys {
     private let keys: KeyTable
     private var times: StateArray<Int64> = StateArray()
@@ -44,7 +44,8 @@ final class StoppedKeys {
         }
     }
 
-    /// Its rows have the columns of the operator's input, of which only the key and the time have values.
+    /// The table for snapshots. Its rows have the columns of the operator's input, but only the key and the time have
+    /// values.
     var table: StateTable {
         var table = StateTable(
             keys: keys, key: spec.partitionBy, types: types,

@@ -1,4 +1,5 @@
-/// A priority queue of numbers, each with a time. The number with the earliest time is removed first.
+/// A binary min-heap of numbers, such as row numbers or key slots, each with a time. Operators use it to find the
+/// timers or waiting rows that are due first.
 struct TimeHeap {
     struct Item {
         var time: Int64

@@ -1,13 +1,14 @@
-/// Rows that wait until their time is final. Each has weight 1 and a time.
+/// Buffers the input of a ``ProcessOperator`` until the watermark has passed the rows' times, so that no earlier row
+/// can still arrive. Each row has weight 1 and a time.
 ///
-/// Most batches become final as a whole, or in a few steps. So large ones stay as they are. Other rows are stored one by
-/// one, in the order of their times.
+/// Most batches become due as a whole, or in a few steps, so large batches are kept as they are. Other rows are stored
+/// one by one, in the order of their times.
 final class WaitingRows {
     private struct Batch {
         var rows: Delta
         var earliest: Int64
         var latest: Int64
-        /// How often a part of it was taken.
+        /// How often a part of the batch was taken.
         var cuts: Int
     }
 
@@ -18,7 +19,7 @@ final class WaitingRows {
     private var agenda: TimeHeap = TimeHeap()
 
     private static let (batchRowsMin, cutsMax): (Int, Int) = (128, 6)
-    /// About so much is taken at once.
+    /// The approximate limits of what is taken at once.
     private static let (stepRowsMax, stepBytesMax): (Int, Int) = (1 << 18, 64 << 20)
 
     init(types: [DataType], time: Int) { (store, self.time) = (RowStore(types: types), time) }
@@ -45,7 +46,8 @@ final class WaitingRows {
         }
     }
 
-    /// Takes all rows up to a time, in no order. That time is `limit`, or an earlier one if the rows would be too many.
+    /// Removes and returns all rows up to the time `until`, in no order. That time is `limit`, or earlier if the rows
+    /// would be too many.
     func take(through limit: Int64) -> (rows: [Delta], until: Int64) {
         var until: Int64 = step(through: limit)
         var numbers: [Int32] = []

@@ -1,12 +1,13 @@
-/// Runs the step of a recursion on a worker of its own, with one epoch for each round, until nothing changes.
+/// The operator for `WITH RECURSIVE`. It runs the recursive step on a private ``Worker``, with one epoch for each
+/// round, and feeds the step's output back in until nothing changes.
 final class RecursionOperator: Operator {
     private let spec: OperatorKind.Recursion
     private let step = Worker(index: 0, workerCount: 1)
     private let rows: any RecursiveRows
-    /// There has been no round yet.
+    /// True until the first round has run.
     private var isDue: Bool = true
 
-    /// Copies of one row. With more, the product of two weights could overflow.
+    /// The most copies of one row. With more, the product of two weights could overflow.
     private static let weightMax: Int64 = 1 << 31
 
     /// If one epoch takes more rounds, the view must soon continue in the background, so that it does not delay other

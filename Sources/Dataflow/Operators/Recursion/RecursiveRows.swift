@@ -2,9 +2,10 @@
 /// only from rows of lower levels. So rows that form a cycle cannot keep each other alive after their origin is
 /// retracted.
 protocol RecursiveRows: AnyObject {
-    /// Takes rows with the levels of those that they follow from. That is 0 for the first rows.
+    /// Takes derived rows, each with the level of the row that it follows from. That level is 0 for the initial rows.
     func derive(_ rows: Delta)
-    /// The next changes for the step. nil once there are none, and `emit` has had all that the view must know.
+    /// Returns the next changes to feed to the recursive step, or nil when there are none. By then, `emit` has received
+    /// all changes of the result.
     func next(_ emit: (Delta) -> Void) -> [Delta]?
 
     var tables: [StateTable] { get }
@@ -12,7 +13,7 @@ protocol RecursiveRows: AnyObject {
     var byteCount: Int { get }
 }
 
-/// For UNION ALL. It keeps nothing, and takes changes level by level.
+/// The rows of a recursion with UNION ALL. No rows are kept between epochs, and changes are processed level by level.
 final class LevelledRows: RecursiveRows {
     private let types: [DataType]
     private var waiting: [Int64: [Delta]] = [:]
@@ -57,13 +58,14 @@ final class LevelledRows: RecursiveRows {
     var count: Int { 0 }
 }
 
-/// For UNION. A row stays while it follows from one of a lower level. Otherwise it goes. Once no more rows go, those that
-/// still follow from any row come back, above all such rows.
+/// The rows of a recursion with UNION. A row stays while it follows from a row of a lower level, and is removed
+/// otherwise. Once no more rows are removed, the removed rows that still follow from any row come back, at a level
+/// above all such rows.
 final class RankedRows: RecursiveRows {
     private struct Entry {
         /// 0 while the step does not have the row.
         var level: Int64 = 0
-        /// In how many ways it follows from rows of lower levels, and from any.
+        /// The number of ways in which the row follows from rows of lower levels. `all` counts the ways from any rows.
         var lower: Int64 = 0
         var all: Int64 = 0
         /// The row is derived from no row above this level.
@@ -75,7 +77,7 @@ final class RankedRows: RecursiveRows {
     private let keys: KeyTable
     private let encoded = EncodedKeys()
     private var entries = StateArray<Entry>()
-    /// Slots that may have to go or come. Some are listed twice.
+    /// The slots whose rows may have to be removed or added. Some are listed twice.
     private var going: [Int32] = []
     private var coming: [Int32] = []
     private var touched: [Int32] = []

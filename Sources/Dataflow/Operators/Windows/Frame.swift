@@ -1,5 +1,8 @@
-/// The frame of a window function. It finds the rows in a given row's frame, and also the rows whose frames contain a
-/// given row.
+/// The frame of a window function, such as `ROWS BETWEEN 3 PRECEDING AND CURRENT ROW`. It finds the rows in a given
+/// row's frame, to compute a result. It also finds the rows whose frames contain a given row, to know which results a
+/// change affects.
+///
+/// A row's *position* is its index in the partition. Its *place* is its first sort key, as a 64-bit number.
 struct Frame {
     typealias Entry = WindowPartition.Entry
 
@@ -11,13 +14,13 @@ struct Frame {
     private struct Edge {
         let bound: WindowFrame.Bound
         let isStart: Bool
-        /// The rows or groups from the current one to it. For RANGE, only the sign counts.
+        /// The number of rows or groups from the current row to this edge. For RANGE, only the sign counts.
         let distance: Int
         /// Set only for a `RANGE` frame with an offset.
         var offset: RangeEdge?
         /// The same offset, as a difference between the places of rows.
         var step: Int64?
-        /// It replaces `step` if the offset has days of a time zone.
+        /// Replaces `step` if the offset counts days of a time zone.
         var days: ZonedDays?
     }
 
@@ -76,7 +79,7 @@ struct Frame {
             ? isOpenAfter || (-1...0).contains(end.distance) : isOpenAfter && (0...1).contains(start.distance)
     }
 
-    /// Whether a frame that has a row has its peers too.
+    /// Whether a frame that contains a row also contains that row's peers, the rows with equal sort keys.
     var hasAllPeers: Bool { spec.unit == .range && !excludes }
 
     /// For a steady frame, whether the frame contains the current row or ends next to it.
@@ -96,7 +99,7 @@ struct Frame {
         }
     }
 
-    /// The positions in a row's frame, with those that it excludes.
+    /// Returns the positions in a row's frame, including those that an EXCLUDE clause leaves out.
     @inline(__always)
     func rows(of position: Int, in partition: WindowPartition, after place: inout Position) -> Range<Int> {
         place.start = find(start, of: position, partition, near: place.start)
@@ -186,7 +189,7 @@ private struct RangeEdge {
     private let key: SortKey
     private let isStart: Bool
     private let zone: TimeZone?
-    /// In descending order, everything is mirrored.
+    /// Whether the offset is subtracted from the key. In descending order, everything is mirrored.
     let subtracts: Bool
     private let isUpper: Bool
     /// What is added to a row's place, if the key and the offset are integers or times and no sum can overflow.

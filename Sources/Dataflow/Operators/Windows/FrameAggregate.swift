@@ -1,9 +1,9 @@
-/// An aggregate over the frame of each row.
+/// Computes an aggregate, such as `sum(x) OVER (…)`, over the window frame of each row.
 ///
-/// An accumulator slides from frame to frame: it takes the rows that enter, and takes back those that leave. Many slide
-/// side by side, in rounds, so that each update has a whole column. One with a large frame is kept until its key changes
-/// again. So a running total costs what its new rows do. A large frame elsewhere is the sum of a few partial aggregates,
-/// which are kept for the nodes of the partition's tree.
+/// An accumulator slides from frame to frame: it adds the rows that enter, and retracts the rows that leave. Many
+/// accumulators slide side by side, in rounds, so that each update has a whole column. An accumulator with a large
+/// frame is kept until its key changes again, so a running total costs only as much as its new rows. A large frame at
+/// another position is the sum of a few partial aggregates, which are cached for the nodes of the partition's tree.
 final class FrameAggregate: WindowCall {
     private struct Accumulator {
         let slot: Int32
@@ -13,7 +13,7 @@ final class FrameAggregate: WindowCall {
         var round: Int32 = 0
     }
 
-    /// A row enters or leaves.
+    /// Says that a row enters or leaves an accumulator's frame.
     private struct Step {
         let round: Int32
         let slot: Int32
@@ -27,12 +27,13 @@ final class FrameAggregate: WindowCall {
     private let state: AggregateState
     private let input: FrameInput
     private var current: Accumulator?
-    /// By ``RowLists/Child/id``: the slot with that node's rows, as it was with this stamp.
+    /// For each tree node, by ``RowLists/Child/id``, the slot that aggregates its rows, and the node's stamp at that
+    /// time.
     private var partials = StateArray<(stamp: UInt64, slot: Int32)>()
     /// The accumulators that are kept, by key.
     private var kept: [Int32: Accumulator] = [:]
     private var steps: [Step] = []
-    /// The results that are wanted, and the one of each row that was asked for. Equal frames share one.
+    /// The results to compute. `places` has the index of each requested row's result. Equal frames share a result.
     private var wanted: [(round: Int32, slot: Int32)] = []
     private var places: [Int32] = []
     private var roundCount: Int32 = 0
@@ -49,12 +50,12 @@ final class FrameAggregate: WindowCall {
     private var finishedBytes: Int = 0
     private var isRefused: Bool = false
 
-    /// Steps wait only until there are this many. A frame that excludes peers takes two for each row and peer.
+    /// The most steps that wait before they are run. A frame that excludes peers takes two steps for each row and peer.
     private static var stepsMax: Int { 1 << 18 }
     /// A smaller frame is computed anew when its key changes.
     private static var keptRowsMin: Int { 32 }
 
-    /// Fewer rows are added one by one.
+    /// A frame with fewer rows does not use partial aggregates, and adds its rows one by one.
     private static var partialRowsMin: Int { 128 }
 
     init(_ spec: OverCall, _ call: AggregateCall, _ frame: Frame, _ partition: WindowPartition) throws(GraphError) {
@@ -108,7 +109,8 @@ final class FrameAggregate: WindowCall {
         return zip(parts, parts.dropFirst()).map { $0.upperBound..<$1.lowerBound }
     }
 
-    /// A new accumulator takes over if that is less work, or if it shortens the rounds for little more.
+    /// Moves the current accumulator to these rows. A new accumulator takes over if that is less work, or if it saves
+    /// many rounds for little more work.
     private func slide(to rows: Range<Int>) -> Accumulator {
         let hasPartials: Bool = rows.count >= Self.partialRowsMin && state.merges
         if var own: Accumulator = current, own.round < max(8, 2 * rows.count),
@@ -224,7 +226,7 @@ final class FrameAggregate: WindowCall {
         return finished.count == 1 ? finished.removeLast() : Column.concatenating(exchange(&finished, with: []))
     }
 
-    /// Counts results that grow with their frames. If it returns false, the operator's work is over.
+    /// Checks the size of results that grow with their frames. If it returns false, the operator's work is over.
     private func admits(more bytes: Int) -> Bool {
         isRefused = !OutputChunker.admits(finishedBytes + bytes, of: "a window function") || LongWork.isOver
         return !isRefused

@@ -4,16 +4,16 @@ final class FrameExtreme: ValueCall {
     private let frame: Frame
     private let input: FrameInput
     private let rows: BestEntries
-    /// The best row of the last frame, from each of its first positions on, but for `later`.
+    /// For each of the first positions of the last searched frame, the best row from there to that frame's end.
     private var suffixes: [Entry] = []
     private var firstSuffix: Int = 0
-    /// The best of the rows that have entered since, and their end.
+    /// The best of the rows that have entered the frame since that search. `end` is the position after them.
     private var later: Entry?
     private var end: Int = 0
 
     /// The most consecutive frames that share one search.
     private static var suffixesMax: Int { 64 }
-    /// A search for a better row passes over so many that go.
+    /// A search for a better row gives up after this many rows that are being removed.
     private static var skipsMax: Int { 8 }
 
     init(_ spec: OverCall, _ call: AggregateCall, _ frame: Frame, _ partition: WindowPartition) {

@@ -3,7 +3,7 @@
 struct FrameInput {
     private let store: RowStore
     private let arguments: [Int]
-    /// A row with a NULL in one of these does not count.
+    /// A row with a NULL in one of these columns does not count.
     private let checked: [Int]
     private let filter: Int?
     private let function: AggregateCall.Function
@@ -26,7 +26,8 @@ struct FrameInput {
             && filter.map { store.integer(column: $0, row: row) ?? 0 } != 0
     }
 
-    /// For a function that picks a row. Among equal values, the smallest encoding is the best.
+    /// Compares two rows for a function that picks a row, such as min. Among equal values, the smallest encoding is the
+    /// best.
     func isBetter(_ row: Int32, than other: Int32) -> Bool {
         guard counts(row) else { return false }
         guard counts(other) else { return true }
@@ -40,7 +41,7 @@ struct FrameInput {
         counts(b) && arguments.allSatisfy { store.compareWhole(a, b, columns: $0..<$0 + 1) == 0 }
     }
 
-    /// As ``WindowCall/reach(of:_:)``. `narrow` may leave out more of the rows whose frames have a change.
+    /// Works like ``WindowCall/reach(of:_:)``. `narrow` may shrink the range of rows whose frames contain a change.
     func reach(
         of changes: [WindowPartition.Change], _ frame: Frame, _ partition: WindowPartition,
         _ ranges: inout [Range<Int>],

@@ -1,9 +1,10 @@
-/// `lag`, `lead`, `first_value`, `last_value` and `nth_value` with `IGNORE NULLS`.
+/// Computes the window functions `lag`, `lead`, `first_value`, `last_value` and `nth_value` with `IGNORE NULLS`. They
+/// count only rows with a value, so they must search for the wanted row instead of computing its position.
 final class NonNullCall: ValueCall {
     private let frame: Frame
     /// A row with a value is better than one without, so a search passes over NULLs quickly.
     private let rows: BestEntries
-    /// No row has counted more values, backwards and forwards.
+    /// The most values that any row has asked to count backwards, and forwards.
     private var before: Int = 0
     private var after: Int = 0
 
@@ -21,13 +22,13 @@ final class NonNullCall: ValueCall {
 
     private func hasValue(_ entry: Entry) -> Bool { !partition.store.isNull(column: spec.arguments[0], row: entry.row) }
 
-    /// Which value a row wants. It is negative if they are counted backwards.
+    /// Returns n if the row wants the nth value. The number is negative if the values are counted backwards.
     private func number(for row: Int32) -> Int? {
         let given: Int64? = spec.arguments.count > 1 ? partition.store.integer(column: spec.arguments[1], row: row) : 1
         return given.map { spec.function == .lag || spec.function == .lastValue ? -Int($0) : Int($0) }
     }
 
-    /// The position of that value among these rows.
+    /// Finds the position of the `number`th non-NULL value in these ranges.
     private func find(_ number: Int, in parts: Range<Int>...) -> Int? { find(number, in: parts) }
 
     private func find(_ number: Int, in parts: [Range<Int>]) -> Int? {
@@ -50,7 +51,7 @@ final class NonNullCall: ValueCall {
         }
     }
 
-    /// A value that ends a search here may go too. But that is a change of its own, which reaches further.
+    /// The value at which a search ends here may be removed too. But that is a separate change, which reaches further.
     override func reach(of changes: [Change], _ ranges: inout [Range<Int>]) {
         for change in changes {
             let all: Range<Int> = hasFrame ? frame.reach(of: change, in: partition) : 0..<partition.count

@@ -1,10 +1,11 @@
-/// Computes window functions (`OVER`). Changes wait for the barrier. The operator then computes results only for the
-/// rows that these changes can affect; see ``WindowResults``.
+/// The operator for window functions (`OVER`). It keeps the rows of each partition in order, and collects changes until
+/// the end of the epoch (the *barrier*). It then computes results only for the rows that these changes can affect; see
+/// ``WindowResults``.
 final class OverOperator: Operator {
     /// A row that has come or gone. Its entry's value is the weight.
     private struct Arrival {
         var entry: RowLists.Entry
-        /// The arrival before it with the same key, or −1.
+        /// The index of the previous arrival with the same key, or −1.
         var previous: Int32
     }
 
@@ -61,7 +62,7 @@ final class OverOperator: Operator {
 
     override func abandonEpoch() { applyArrivals(telling: false) { _ in } }
 
-    /// Takes rows back without computing results, because nothing would read them.
+    /// Restores saved rows without computing results, because nothing would read the results.
     override func takeBack(_ rows: Delta) {
         process(rows, port: 0) { _ in }
         applyArrivals(telling: false) { _ in }
@@ -137,7 +138,8 @@ final class OverOperator: Operator {
         }
     }
 
-    /// All copies of a row have one number. They come and go at the end of their run.
+    /// Finds the position of an arrival, and notes the change. All copies of a row have one row number, and copies are
+    /// added and removed at the end of their run.
     private func place(_ arrival: RowLists.Entry, of slot: Int32) {
         let end: Int = partition.rows.search(near: changes.last?.position ?? partition.count) {
             rows.compare($0, arrival) <= 0
@@ -210,7 +212,7 @@ final class OverOperator: Operator {
         return count
     }
 
-    /// A key's first rows have gone.
+    /// Updates the calls and the groups after the first `count` rows of a key were removed.
     private func forgetFirst(_ count: Int, of slot: Int32) {
         for call in results.calls { call.dropFirst(count, key: slot) }
         // Partitions with groups go only as a whole.

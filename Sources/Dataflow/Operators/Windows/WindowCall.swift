@@ -1,6 +1,9 @@
 /// The base class for one call of a window function. The operator first asks for the results of rows in many
 /// partitions, and then collects all these results at once. A call remembers rows by their numbers, so a partition may
 /// change in between. Subclasses override what they need.
+///
+/// ``OverOperator`` has one such object for each call. This file also has the subclasses for ranks and for values of
+/// other rows.
 class WindowCall {
     typealias Change = WindowPartition.Change
     typealias Entry = WindowPartition.Entry
@@ -32,41 +35,42 @@ class WindowCall {
         }
     }
 
-    /// Rows have come into the store.
+    /// Called with the rows that have been added to the store.
     func note(_ rows: [Entry]) {}
 
     /// Adds the positions of the rows whose results the changes may alter. They may lie beyond the partition's ends.
     func reach(of changes: [Change], _ ranges: inout [Range<Int>]) { ranges.append(0..<partition.count) }
 
-    /// The partition has the rows of this key now.
+    /// Called when `partition` has moved to the rows of this key.
     func begin(key: Int32) {}
 
-    /// Wants the results of the rows at these positions.
+    /// Requests the results of the rows at these positions.
     func ask(_ positions: Range<Int>) { preconditionFailure("abstract") }
 
-    /// The partition is about to change.
+    /// Called just before these changes are applied to the partition.
     func follow(_ changes: [Change]) {}
 
     /// Nothing more is asked of this key until ``results(for:_:)``.
     func end(key: Int32) {}
 
-    /// The rows of a key change, and it is not told how.
+    /// Called when the rows of a key change without ``follow(_:)``. Anything that is cached for the key must be
+    /// dropped.
     func forget(key: Int32) {}
 
-    /// The first rows of a key go.
+    /// Called when the first `count` rows of a key are removed.
     func dropFirst(_ count: Int, key: Int32) {}
 
-    /// The results of all that was asked, which are these rows. An error names a place among them.
+    /// Returns the results of all requested rows, which are `rows`. An error names an index into `rows`.
     func results(for rows: [Int32], _ failures: inout [RowError]) -> Column { preconditionFailure("abstract") }
 
     var byteCount: Int { 0 }
 }
 
-/// `row_number`, `rank` and `dense_rank`.
+/// Computes `row_number`, `rank` and `dense_rank`.
 private final class RankCall: WindowCall {
     private var ranks: [Int64] = []
 
-    /// A change moves the ranks of all later rows, until another one moves them back.
+    /// A change shifts the ranks of all later rows, up to another change that shifts them back.
     override func reach(of changes: [Change], _ ranges: inout [Range<Int>]) {
         var moved: Int = 0
         var last: Int = 0
@@ -107,10 +111,10 @@ private final class RankCall: WindowCall {
     }
 }
 
-/// `percent_rank`, `cume_dist` and `ntile`. They depend on the number of all rows.
+/// Computes `percent_rank`, `cume_dist` and `ntile`, which depend on the number of rows in the partition.
 private final class ShareCall: WindowCall {
     private var shares: [Double] = []
-    /// 0 stands for NULL, and −1 for an error.
+    /// The results of `ntile`. 0 stands for NULL, and −1 for an error.
     private var buckets: [Int32] = []
 
     override func ask(_ positions: Range<Int>) {
@@ -164,7 +168,7 @@ class ValueCall: WindowCall {
     var picks: [Int32] = []
 
     static var null: Int32 { -1 }
-    /// The third argument, of the row itself.
+    /// The marker for the default value, which is the third argument of the row itself.
     static var standard: Int32 { -2 }
     static var failure: Int32 { -3 }
 
@@ -233,10 +237,10 @@ private final class NeighbourCall: ValueCall {
     }
 }
 
-/// `first_value`, `last_value` and `nth_value`.
+/// Computes `first_value`, `last_value` and `nth_value`.
 private final class PickCall: ValueCall {
     private let frame: Frame
-    /// No row has asked for a later one of its frame.
+    /// The greatest n that any row has passed to `nth_value`.
     private var depth: Int = 1
 
     init(_ spec: OverCall, _ frame: Frame, _ partition: WindowPartition) {

@@ -1,15 +1,17 @@
-/// The partition that a window operator works on: its rows in order, each as often as it occurs.
+/// Gives window functions access by position to the rows of one `PARTITION BY` key at a time. The rows are in order,
+/// each as often as it occurs. *Peers* are rows with equal sort keys, and a *group* is a run of peers.
 final class WindowPartition {
     typealias Entry = RowLists.Entry
 
-    /// Copies of one row that come or go.
+    /// The insertion or removal of copies of one row.
     struct Change {
         var entry: Entry
-        /// Where they come, or where the first one is that goes. It counts the rows before any change.
+        /// The position at which the copies are inserted, or of the first copy that is removed. It refers to the rows
+        /// before any change.
         var position: Int
         var weight: Int
 
-        /// The positions of those that go.
+        /// The positions of the removed copies.
         var removed: Range<Int> { position..<position + max(-weight, 0) }
     }
 
@@ -19,9 +21,9 @@ final class WindowPartition {
     /// For each key, a list with one row of each group of peers.
     let groupLists = RowLists()
     private let orderBy: [SortKey]
-    /// Whether entries with the same place are peers, unless that is the least or the greatest one.
+    /// Whether entries with the same `place` are peers, unless that place is the least or the greatest number.
     private let isExact: Bool
-    /// Whether it has `groups`.
+    /// Whether `groups` is maintained.
     let countsGroups: Bool
     var rows: RowCursor
     var groups: RowCursor
@@ -89,7 +91,7 @@ final class WindowPartition {
 
     // MARK: Changing
 
-    /// The changes are in order. A row of which no copy is left is released.
+    /// Applies changes, which must be in order. A row of which no copy is left is released.
     func apply(_ changes: [Change]) {
         var shift: Int = 0
         for change in changes {
@@ -108,7 +110,7 @@ final class WindowPartition {
         forgetPositions()
     }
 
-    /// After a row has come or gone there, one of its peers that are left stands for the group.
+    /// Chooses one of the remaining peers to stand for the group, after a row was added or removed at `position`.
     private func updateGroup(of entry: Entry, at position: Int) {
         let place: Int = group(of: entry)
         if place < groups.count, compareKeys(groups.entry(at: place), entry) == 0 { groups.remove(place..<place + 1) }

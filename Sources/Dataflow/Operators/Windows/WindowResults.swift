@@ -3,9 +3,9 @@
 final class WindowResults {
     let calls: [WindowCall]
     private let partition: WindowPartition
-    /// The rows whose results the calls were asked for. The lists below have places among them.
+    /// The rows whose results the calls were asked for. `removed`, `added` and `staying` have indexes into this list.
     private var asked: [Int32] = []
-    /// Their texts, if these may be long.
+    /// The size of the texts in the `asked` rows. It is counted only if rows may be long.
     private var askedBytes: Int = 0
     var hasLongRows: Bool = false
     private var removed: [Int32] = []
@@ -59,7 +59,8 @@ final class WindowResults {
         for call in calls { call.end(key: key) }
     }
 
-    /// The positions that the changes have or reach, in order and with gaps between them.
+    /// Finds the ranges of positions that the changes touch or affect. The ranges are in order, and do not touch each
+    /// other.
     private func findRanges(_ changes: [WindowPartition.Change]) {
         ranges.removeAll(keepingCapacity: true)
         guard partition.count > 0 else { return ranges.append(0..<0) }

@@ -1,5 +1,6 @@
-/// The offset of a `RANGE` frame that counts days in a time zone, and no months. Such a day does not always have 24
-/// hours. The type computes with the rows' places, which are their times as 64-bit numbers.
+/// Finds the edges of a window frame such as `RANGE '1 day' PRECEDING`, whose offset counts days in a time zone, and no
+/// months. Because of daylight saving time, such a day does not always have 24 hours. The type computes with the rows'
+/// *places*, which are their times as 64-bit numbers.
 final class ZonedDays {
     /// The offset as a difference of places, if each day had 24 hours.
     let step: Int64

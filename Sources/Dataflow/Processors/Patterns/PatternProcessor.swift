@@ -15,20 +15,21 @@ final class PatternProcessor: KeyedProcessor, @unchecked Sendable {
     /// The number of rows before a match that its expressions may read.
     private let back: Int
     private let countsMatches: Bool
-    /// A query's rows end, and so do its open matches.
+    /// Whether the input ends, as in a query. Open matches then end with it.
     private let ends: Bool
     private var searches: [PatternSearch] = []
-    /// The open attempts, by the hash of their key's state. They follow from that state, so no snapshot has them.
+    /// The open attempts, by the hash of their key's state. They can be computed from that state, so snapshots omit
+    /// them.
     private var paused: [UInt64: PatternSearch.Progress] = [:]
     private var pausedBytes: Int = 0
 
-    /// What the searches may still do in this epoch. Each step counts, and each row that a condition reads.
+    /// The work that the searches may still do in this epoch. Each step counts, and each row that a condition reads.
     private var budget: Int = PatternProcessor.epochBudget
 
     /// If one epoch takes more work, the view must soon continue in the background, so that it does not delay other
     /// views.
     private static let epochBudget: Int = 1_000_000
-    /// Each new row adds this.
+    /// Each new row adds this amount to the budget.
     private static let rowBudget: Int = 100
     /// If the paused searches take more memory, they are dropped and later begun again.
     private static let pausedBytesMax: Int = 32 << 20

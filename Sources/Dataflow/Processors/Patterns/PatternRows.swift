@@ -1,7 +1,8 @@
-/// The rows of one call of a ``PatternProcessor``, key after key: first those of the key's state, then its new ones.
+/// The rows in which `MATCH_RECOGNIZE` searches during one call of a ``PatternProcessor``, and the encoding of a key's
+/// state. The rows lie key after key: first the rows from the key's state, then its new rows.
 ///
-/// A state has the number of matches and of rows before the start, and then each row's time and values. A value has its
-/// length before it, which is −1 for NULL.
+/// A state has the number of matches, the number of rows before the search's start, and then each row's time and
+/// values. Each value is preceded by its length, which is −1 for NULL.
 final class PatternRows {
     struct Key {
         var rows: Range<Int>
@@ -25,7 +26,7 @@ final class PatternRows {
     var reasons: [RowFailure] = []
     /// Whether some verdicts depend on the match.
     var readsMatch: Bool = false
-    /// For each row, a bit for each step that a search has left from there.
+    /// For each row, a bit for each step of the pattern that the search has already tried at that row.
     var visits: [UInt64] = []
     var matches: [(key: Int32, time: Int64)] = []
     var failures: [ProcessorAnswer.Failure] = []

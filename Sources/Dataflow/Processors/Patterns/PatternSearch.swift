@@ -1,4 +1,5 @@
-/// Searches the rows of one key for matches, by backtracking. It stops where the answer depends on rows still to come.
+/// Searches the rows of one key for matches of a `MATCH_RECOGNIZE` pattern, by backtracking as a matcher of regular
+/// expressions does. It stops where the answer depends on rows that have not arrived yet.
 final class PatternSearch {
     private let steps: [RowPattern.Step]
     private let skip: RowPattern.Skip
@@ -9,11 +10,11 @@ final class PatternSearch {
     private var key: Int = 0
     private var range: Range<Int> = 0..<0
     private var until: Int64 = .min
-    /// When all that was read so far had come. That is the time of a match.
+    /// The latest time among all that the search has read so far. A match gets this time.
     private var clock: Int64 = .min
     private(set) var matches: Int64 = 0
 
-    /// The first row of the present attempt, and the time at which it can take no more.
+    /// The first row of the present attempt. From the time `deadline` on, the attempt takes no more rows.
     private(set) var start: Int = 0
     private(set) var deadline: Int64 = .max
     /// The rows matched so far. Each has the index of the previous row of the same variable, or −1.
@@ -21,7 +22,7 @@ final class PatternSearch {
     private var lasts: [Int]
     private var choices: [(step: Int, count: Int)] = []
     private var step: Int = 0
-    /// The last row that it has tried, and how many tries it has made.
+    /// The furthest row that the attempt has tried. `tries` counts its tries.
     private var furthest: Int = 0
     private var tries: Int = 0
     private var meter = LongWork.Meter()
@@ -31,7 +32,7 @@ final class PatternSearch {
     /// These limits apply to one attempt at a match.
     private static let rowsMax: Int = 10_000
     private static let triesMax: Int = 1_000_000
-    /// The end of a query's rows.
+    /// The time that stands for the end of a query's rows.
     private static let end: Int64 = .max - 1
 
     init(_ pattern: RowPattern, results: PatternValues) {
@@ -66,7 +67,7 @@ final class PatternSearch {
         var byteCount: Int { 16 * (matched.count + choices.count) + 8 * visits.count + 256 }
     }
 
-    /// nil if it is little work to search the attempt again.
+    /// Saves the open attempt. Returns nil if it is little work to search the attempt again.
     func progress(_ rows: PatternRows) -> Progress? {
         guard start < range.upperBound, tries >= 32 else { return nil }
         return Progress(
@@ -98,7 +99,8 @@ final class PatternSearch {
         deadline = within.map { min(rows.times[row], Self.end - $0) + $0 } ?? Self.end
     }
 
-    /// Returns the variable whose condition it needs for its last row. nil when it can do no more.
+    /// Continues the search until it needs a condition for its last row, and returns that condition's variable. Returns
+    /// nil when the search can go no further.
     func run(_ rows: PatternRows, budget: inout Int) -> Int? {
         func spend(_ work: Int) {
             if budget >= 0, budget < work { LongWork.noteOverrun() }
@@ -134,12 +136,12 @@ final class PatternSearch {
         return nil
     }
 
-    /// Returns false if the search has gone on elsewhere.
+    /// Tries to match a row as a variable. Returns false if the search has backtracked or given up instead.
     private func take(_ row: Int, as variable: Int, _ rows: PatternRows) -> Bool {
         clock = max(clock, rows.times[row])
         furthest = max(furthest, row)
         tries += 1
-        // If verdicts depend on rows alone, what has led nowhere once does so again.
+        // If verdicts depend on rows alone, a step that has failed at a row would fail there again.
         if !rows.readsMatch, steps.count <= 64 {
             guard rows.visits[row] & 1 << step == 0 else {
                 backtrack(rows)
@@ -228,7 +230,7 @@ final class PatternSearch {
         goOn(at: next, rows)
     }
 
-    /// nil if there is no such row.
+    /// Finds the row that a navigation such as FIRST, LAST or PREV refers to. nil if there is no such row.
     func row(at place: RowPattern.Position) -> Int? {
         var index: Int = place.isFirst ? place.offset : matched.count - 1 - place.offset
         if let variable: Int = place.variable {

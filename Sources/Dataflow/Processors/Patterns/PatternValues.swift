@@ -2,7 +2,7 @@
 /// match refers to, and then produces the values for all matches at once, as columns.
 final class PatternValues {
     private final class Part {
-        /// nil unless it reads one row.
+        /// The row to read, or nil unless the part reads a single row.
         var place: RowPattern.Position?
         var state: AggregateState?
         let read: RowPattern.Read
@@ -55,7 +55,8 @@ final class PatternValues {
         if count & 0xFF == 0 { checkSize(rows) }
     }
 
-    /// The matches of one call cannot be given in chunks.
+    /// Refuses the work if the matches take too much memory, because the matches of one call cannot be emitted in
+    /// chunks.
     private func checkSize(_ rows: PatternRows) {
         let bytes: Int = parts.reduce(32 * count) { sum, part in
             guard case .value(let column, _) = part.read else { return sum + 8 * count + (part.state?.byteCount ?? 0) }
@@ -97,7 +98,7 @@ final class PatternValues {
         part.slots.removeAll(keepingCapacity: true)
     }
 
-    /// A row for each match that was noted.
+    /// Returns a row for each match that was noted, and forgets the matches.
     func take(_ rows: PatternRows, _ errors: inout [RowError]) -> Delta {
         defer { count = 0 }
         let columns: [Column] = parts.map { part in
