@@ -1,8 +1,9 @@
 package import Log
 internal import Synchronization
 
-/// Where a node keeps its own data and keys. No statement reaches these, whatever rights its author has, because they
-/// hold the rows of all tables and the ways to log in as anybody.
+/// Lists the files, environment variables, buckets and Kafka topics in which a node keeps its own data and keys.
+/// Connectors refuse these places, whatever rights a statement's author has, because they hold the rows of all tables
+/// and the ways to log in as anybody.
 package final class ProtectedLocations: Sendable, Equatable {
     /// The protected locations that only the running node knows.
     package struct Catalog: Sendable {

@@ -2,6 +2,9 @@ package import Actors
 internal import Dataflow
 internal import Reading
 
+// Assembles the registry of all built-in connectors and formats, plus the connectors of plug-ins. Statements find a
+// connector or format by name in this registry.
+
 /// An item of a plug-in that is a connector, or a part of one.
 package protocol ConnectorMaker: Sendable {
     /// Returns the connector, or nil if another item of the plug-in makes it.
@@ -9,7 +12,7 @@ package protocol ConnectorMaker: Sendable {
 }
 
 extension ConnectorRegistry {
-    /// All connectors and formats. A new one needs a line here.
+    /// Makes the registry of all connectors and formats. A new connector or format needs a line here.
     ///
     /// - Parameter folders: where sources may read, sinks may write, and secrets may be.
     package static func standard(

@@ -2,7 +2,9 @@ internal import Actors
 internal import Dataflow
 internal import Log
 
-// What the other systems keep for sources that are not read.
+// Tells, for each connector, how long the outside system keeps the records that a source has not read, such as a Kafka
+// topic's retention or a replication slot's limit. From this a user learns how long a source can stand still before
+// data is lost.
 
 extension KafkaConnector: RetentionReportingConnector {
     func upstreamRetention(_ probe: Probe) async throws(ConnectorError) -> UpstreamRetention {

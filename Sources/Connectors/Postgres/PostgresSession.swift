@@ -44,7 +44,7 @@ final class PostgresSession: DatabaseSession {
             ("host", hosts.map { _ in access.host }.joined(separator: ",")),
             ("hostaddr", hosts == [access.host] ? "" : hosts.joined(separator: ",")),
             ("port", "\(access.port)"), ("dbname", access.database), ("user", access.user),
-            // Without one, libpq would take the node's own.
+            // Without a password, libpq would take the password from the node's environment.
             ("password", password.isEmpty ? " " : password), ("passfile", Self.nowhere),
             ("sslmode", access.security.rawValue), ("gssencmode", "disable"),
             ("sslrootcert", files[0]?.path ?? authorities), ("sslcert", files[1]?.path ?? Self.nowhere),
@@ -74,7 +74,8 @@ final class PostgresSession: DatabaseSession {
         PQsetnonblocking(handle, 1)
         zone = PQparameterStatus(handle, "TimeZone").map { String(cString: $0) } ?? zone
         try turnOffTimeouts(replicates: replicates)
-        // Such a server converts nothing anyway, but would end a statement at the first byte that is not UTF-8.
+        // A server with this encoding converts nothing anyway, but would end a statement at the first byte that is not
+        // UTF-8.
         if encodingName == ServerEncoding.unchecked { try query("SET client_encoding = '\(encodingName)'") }
         try query(
             """
@@ -84,7 +85,8 @@ final class PostgresSession: DatabaseSession {
             """)
     }
 
-    /// Owners set these limits for their applications. They would end a large copy or transaction at each try.
+    /// Turns off the timeouts that a database's owner sets for applications. They would end a large copy or transaction
+    /// at each try.
     private func turnOffTimeouts(replicates: Bool) throws(ConnectorError) {
         var settings: [String] = ["statement_timeout = 0"]
         if PQserverVersion(handle) >= 170_000 { settings.insert("transaction_timeout = 0", at: 0) }
@@ -327,7 +329,7 @@ final class PostgresSession: DatabaseSession {
 
     // MARK: Sinks
 
-    /// Bad values, broken constraints, limits, and what a trigger raises.
+    /// Whether the last error was a bad value, a broken constraint, an exceeded limit, or an exception of a trigger.
     var hasRefusedRow: Bool { ["22", "23", "54", "P0"].contains { code?.text.hasPrefix($0) == true } }
 
     var hasMetDuplicate: Bool { code == .uniqueViolation }

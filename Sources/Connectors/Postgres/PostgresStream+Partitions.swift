@@ -1,7 +1,7 @@
 internal import Actors
 
-/// Proves that a partition was empty when it was attached or removed. The write-ahead log does not show the rows that
-/// come or go with a partition, so without this proof the table must be copied again.
+/// Proves that a partition of a captured PostgreSQL table was empty when it was attached or removed. The write-ahead
+/// log does not show the rows that come or go with a partition, so without this proof the table must be copied again.
 extension PostgresStream {
     /// What a partition's file shows.
     private struct Inspection {
@@ -10,7 +10,7 @@ extension PostgresStream {
         let isEmpty: Bool
         /// Whether the partition has had this file ever since it was attached.
         let hasSameFile: Bool
-        /// Behind all transactions that had committed when the file was inspected.
+        /// An offset after all transactions that had committed when the file was inspected.
         let offset: UInt64
     }
 
@@ -54,7 +54,7 @@ extension PostgresStream {
                 || table.id == old.id && table.placement(ofPartition: id) != old.placement(ofPartition: id)
         }
         let inspections: [String: Inspection]? = try inspect(watched, of: table)
-        // One that was dropped a moment ago stays as it was.
+        // A partition that was dropped a moment ago keeps its former state.
         facts.empty = Set(
             watched.filter { inspections != nil && inspections?[$0]?.isEmpty ?? facts.empty.contains($0) })
         binding.partitions = facts

@@ -2,7 +2,9 @@ internal import Actors
 internal import CPQ
 internal import Dataflow
 
-/// Manages the stream's replication slot, from its creation to its removal.
+/// Manages the replication slot, in which PostgreSQL keeps the changes that the source has not confirmed. These methods
+/// check whether the slot still continues from the source's position and who reads it, and they rename it, drop it and
+/// prepare it for a failover.
 extension PostgresStream {
     /// A living reader confirms a new offset well within this time.
     private static let ownerTimeout: Duration = .seconds(3)
@@ -34,18 +36,19 @@ extension PostgresStream {
             "another installation holds the slot \(slot), and has read more of it than this one")
     }
 
-    /// Why the slot does not go on from a position. nil if it does.
+    /// Returns why the slot cannot continue from a position, or nil if it can.
     func loss(at known: StreamPosition?) throws(ConnectorError) -> String? {
         let lost: String =
             "the replication slot was lost or given up at the limit \(SlotLimit.option.name), with changes that were not read"
         let restored: String = "the server was put back to an earlier state"
-        // A slot that is ahead has let go of changes that the log lacks.
+        // A slot that is ahead has discarded changes that Dataprism's log lacks.
         guard let known, let kept: UInt64 = try slotOffset(where: "wal_status <> 'lost'"), kept <= known.offset else {
             return lost
         }
         guard try known.offset <= end() else { return restored }
         guard kept < known.offset, let last: StreamPosition.Commit = known.last else { return nil }
-        // A slot falls back after a crash, and after a restore. Only after a crash does it tell the same again.
+        // A slot falls back after a crash, and after a restore. Only after a crash does it deliver the same commits
+        // again.
         let begins: [[String?]]
         do throws(ConnectorError) {
             // The server must convert no text, because that can fail.

@@ -9,7 +9,8 @@ final class PostgresStream: ChangeStream {
     let session: PostgresSession
     let slot: String
     private let own: String
-    /// The user's own. nil if this stream keeps two: `own` for all changes, and `inserts`.
+    /// The publication that the user has named. If it is nil, the stream keeps two: `own` for all changes, and
+    /// `inserts`.
     private let publication: String?
     /// The publication for tables without a replica identity, which publishes only inserts. If their updates were
     /// published, the server would refuse these updates.
@@ -58,7 +59,7 @@ final class PostgresStream: ChangeStream {
                 OR relreplident <> 'f' AND NOT EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND indisvalid
                     AND indimmediate AND CASE relreplident WHEN 'd' THEN indisprimary WHEN 'i' THEN indisreplident END)))
             """)
-        // The server looks them up as of each change, so they must be older than the slot.
+        // The server looks publications up as of each change, so they must be older than the slot.
         var isNew: Bool = false
         for (name, changes) in publication == nil ? [(own, "insert, update, delete"), (inserts, "insert")] : []
         where try session.query("SELECT FROM pg_publication WHERE pubname = '\(name)'").isEmpty {
@@ -149,7 +150,8 @@ final class PostgresStream: ChangeStream {
             """
     }
 
-    /// An expression for a published table of which `c` is a partition. The stream tells its changes as that one's.
+    /// An expression for a published table of which `c` is a partition. The stream reports the changes of `c` as that
+    /// table's.
     private var publishedParent: String {
         """
         (SELECT min(prrelid)::regclass FROM pg_partition_ancestors(c.oid) JOIN pg_publication_rel ON prrelid = relid

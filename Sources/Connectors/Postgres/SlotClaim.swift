@@ -1,10 +1,10 @@
 internal import Actors
 internal import Dataflow
 
-/// Records which replication slot belongs to a capture.
+/// Records which PostgreSQL replication slot belongs to a capture (the change data capture of one connection).
 ///
-/// A slot name that the user chooses may be the name of another program's slot. So the log records that the name was
-/// free before the slot is created, and no other slot is ever read or dropped.
+/// A slot name that the user chooses may be the name of another program's slot. So Dataprism's log records that the
+/// name was free before the slot is created, and no other slot is ever read or dropped.
 struct SlotClaim {
     /// The claim as the log stores it. This is a stored format.
     private struct Stored: Codable {

@@ -1,4 +1,5 @@
-/// Finds out from a PostgreSQL stream whether the catalogue may have changed since it was last checked.
+/// Finds out from a PostgreSQL change stream whether the catalogue may have changed since the last *look*, which is the
+/// last time that the captured tables were checked for alterations.
 ///
 /// The stream does not report `ALTER` statements, and leaves out each transaction that has changed no published row.
 /// But such a transaction leaves a gap among the ids of the other transactions, or moves the stream beyond the last
@@ -80,7 +81,8 @@ struct UnseenTransactions {
         movedAt = movedAt ?? aheadSince
     }
 
-    /// The stream has told a transaction. One that may have altered the catalogue stays in doubt until a look has seen it.
+    /// Notes a transaction that the stream has delivered. If it may have altered the catalogue, it stays in doubt until
+    /// a look has seen it.
     mutating func noteCommit(of id: UInt32, end: UInt64, mayAlter: Bool) {
         guard neededSince == nil else { return }
         explainedOffset = max(explainedOffset, end)

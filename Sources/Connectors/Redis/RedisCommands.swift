@@ -2,8 +2,8 @@ internal import Actors
 internal import Dataflow
 internal import Reading
 
-/// Encodes rows as the Redis commands that store them. The commands of each row are preceded by one byte with their
-/// count.
+/// Encodes a Redis sink's rows as the commands that store or delete them, and builds each row's key so that no two rows
+/// share a key. The commands of each row are preceded by one byte with their count.
 struct RedisCommands: RecordFormat {
     private let inner: any RecordFormat
     /// The template for a row's key, including the prefix.
@@ -158,9 +158,10 @@ struct RedisCommands: RecordFormat {
             TextFormat.append(column, row: row, to: &value)
         }
 
-        /// No two rows get the same key by where their separators or NULLs are.
+        /// Builds the row's key. Separators and NULLs are escaped, so that different rows get different keys.
         ///
-        /// - Parameter isFormer: for the key that releases up to 0.6.0 gave the row. They escaped only colons in texts.
+        /// - Parameter isFormer: whether to build the key that releases up to 0.6.0 gave the row. They escaped only
+        /// colons in texts.
         private func setKey(_ columns: [Column], _ row: Int, isFormer: Bool = false) {
             var key: [UInt8] = exchange(&self.key, with: [])
             key.removeAll(keepingCapacity: true)

@@ -6,7 +6,8 @@ internal import NIOPosix
 internal import NIOSSL
 internal import Synchronization
 
-/// A connection to Redis. hiredis reads the answers. The socket is NIO's, because Debian's hiredis has no TLS.
+/// A connection to Redis, through which the sink and its verification send batches of commands. The library hiredis
+/// parses the answers. The socket is NIO's, because Debian's hiredis has no TLS.
 final class RedisLink: Sendable {
     private let channel: any Channel
     private let ending = Ending()
@@ -77,7 +78,8 @@ final class RedisLink: Sendable {
         return try await send(bytes, count: commands.count, keepsAll: true).all
     }
 
-    /// Sends so many commands. Returns the text of the last answer, which is empty for an array, and nil for nothing.
+    /// Sends `count` encoded commands. Returns the text of the last answer, which is empty for an array, and nil for a
+    /// null.
     func send(_ commands: [UInt8], count: Int) async throws(ConnectorError) -> String? {
         try await send(commands, count: count, keepsAll: false).last
     }

@@ -1,7 +1,8 @@
 internal import Actors
 internal import Dataflow
 
-/// Stores the rows of a batch in Redis in one transaction, together with a marker that says which batch Redis has.
+/// The sink for Redis. It stores each slice of a batch in one transaction, together with a marker that says how much of
+/// which batch Redis has.
 ///
 /// The transaction watches the marker's key. So a node that was replaced cannot write older rows over newer rows, and
 /// the sink notices if Redis has lost what it had confirmed.

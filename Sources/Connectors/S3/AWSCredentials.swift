@@ -108,7 +108,8 @@ actor AWSCredentials {
             return key
         } catch {
             guard let old = known, .now < old.end else { throw error }
-            // The source is away, but the key still works. Not every request shall wait for the source.
+            // The key's source is away, but the key still works. The next renewal is put off, so that not every request
+            // waits for the source.
             known?.renewal = .now + min(.seconds(10), (old.end - .now) / 2)
             return old.key
         }

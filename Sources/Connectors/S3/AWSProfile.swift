@@ -1,9 +1,11 @@
 internal import Foundation
 
-/// A profile in the two files that AWS's own tools read.
+/// Reads a profile from `~/.aws/credentials` and `~/.aws/config`, so that a node finds its key, region and endpoint
+/// where AWS's own tools do.
 struct AWSProfile: Sendable {
     let name: String
-    /// Whether a variable names it or its file. If not, it is used only where nothing else is named.
+    /// Whether an environment variable names the profile or its file. If not, the profile is used only when nothing
+    /// else is named.
     let isNamed: Bool
     private let credentials: String?
     private let config: String?

@@ -4,7 +4,8 @@ internal import Cluster
 internal import Foundation
 internal import Log
 
-/// Signs requests with AWS Signature Version 4.
+/// Signs requests with AWS Signature Version 4, which S3 and AWS's Iceberg catalogs demand. It also makes the tokens
+/// with which a Kafka client logs in through AWS IAM.
 package struct AWSSignature {
     private let key: AWSCredentials.Key
     private let time: String

@@ -6,8 +6,9 @@ internal import NIOCore
 internal import NIOHTTP1
 internal import NIOPosix
 
-/// Files of snapshots or backups, in a bucket that speaks S3's protocol. They travel in parts, so that a failure
-/// repeats one part, and no file is ever in memory whole.
+/// A client for one folder of a bucket that speaks S3's protocol. Snapshots, backups and the bucket and Iceberg
+/// connectors use it to put, get, list and delete objects, with retries. Files travel in parts, so that a failure
+/// repeats one part, and no large file is in memory whole.
 package struct S3Bucket: SnapshotBucket {
     private let location: S3Location
     /// What the names of all objects begin with.
@@ -21,7 +22,7 @@ package struct S3Bucket: SnapshotBucket {
     private static let idlePagesMax = 1_000
     private static let requestLimit = TimeAmount.seconds(60)
 
-    /// It reaches only a checked address. nil for the route's.
+    /// A client that reaches only a checked address, or nil to use the client of the location's route.
     private let client: HTTPClient?
     /// The addresses of folders whose objects it neither lists nor uses. See ``ProtectedLocations``.
     var hidden: [String] = []
@@ -121,8 +122,10 @@ package struct S3Bucket: SnapshotBucket {
         let time: String?
     }
 
-    /// - Parameter isDeep: whether it lists what is in folders, instead of these.
-    /// - Parameter take: gets each page, and says whether it had anything new.
+    /// Lists the objects whose names begin with `start`.
+    ///
+    /// - Parameter isDeep: whether to list the objects within folders, instead of the folders themselves.
+    /// - Parameter take: gets each page, and returns whether the page had anything new.
     func list(prefix start: String, isDeep: Bool, _ take: ([Object]) -> Bool) async throws(SnapshotError) {
         // A key may have control characters, which XML cannot hold. So the server is asked to percent-encode the keys.
         var query = ["list-type": "2", "encoding-type": "url", "prefix": prefix + start]

@@ -5,7 +5,8 @@ internal import NIOCore
 internal import NIOSSL
 internal import Synchronization
 
-/// How requests reach a bucket: through which proxy, and whose certificates they trust.
+/// The network settings of requests to S3: which proxy they use, and which certificate authorities they trust. Buckets
+/// with the same settings share their HTTP clients.
 struct S3Route: Hashable, Sendable {
     private var proxy: HTTPClient.Configuration.Proxy?
     /// A file with the only authorities, and one with some besides the system's.

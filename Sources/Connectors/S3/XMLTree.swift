@@ -1,6 +1,7 @@
 internal import CExpat
 
-/// An element of an XML answer, without its attributes and the prefixes of names.
+/// A minimal tree for the XML answers of S3 and of AWS's token service. It keeps each element's name, text and
+/// children, and drops attributes and namespace prefixes.
 struct XMLTree: Equatable {
     var name: String
     /// The characters that are directly in it.

@@ -3,8 +3,9 @@ internal import Dataflow
 internal import Log
 internal import Reading
 
-/// A sink's table in ClickHouse. If the rows have a key, the table is a `ReplacingMergeTree`, in which a deletion is
-/// written as a row. Otherwise it is a `MergeTree` that recognises and drops a repeated insert.
+/// The ``VersionedStore`` for ClickHouse, which creates, writes and reads back a sink's table over HTTP. If the rows
+/// have a key, the table is a `ReplacingMergeTree`, in which a deletion is written as a row. Otherwise it is a
+/// `MergeTree` that recognises and drops a repeated insert.
 struct ClickHouseTable: VersionedStore {
     static let product: (connector: String, name: String, target: ConnectorOption) = (
         "clickhouse", "ClickHouse",
@@ -180,7 +181,7 @@ struct ClickHouseTable: VersionedStore {
 
     var format: any RecordFormat { StoreFormat { Writer(self) } }
 
-    /// The byte 0 and a row's values, or the byte 1 and why it is refused.
+    /// Writes the byte 0 and a row's values, or the byte 1 and the reason why the row is refused.
     private final class Writer: RowWriter {
         private let table: ClickHouseTable
         private let types: [ClickHouseType]

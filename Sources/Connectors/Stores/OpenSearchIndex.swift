@@ -2,8 +2,8 @@ internal import Actors
 internal import Dataflow
 internal import Reading
 
-/// A sink's index in OpenSearch. Each row is a document. The document's id is the row's key, and its external version
-/// is the version of the row's batch.
+/// The ``VersionedStore`` for OpenSearch, which creates, writes and reads back a sink's index over HTTP. Each row is a
+/// document. The document's id is the row's key, and its external version is the version of the row's batch.
 struct OpenSearchIndex: VersionedStore {
     static let product: (connector: String, name: String, target: ConnectorOption) = (
         "opensearch", "OpenSearch", ConnectorOption("index", .text, "The index.", example: "index = 'products'")
@@ -31,7 +31,7 @@ struct OpenSearchIndex: VersionedStore {
         return String(decoding: quoted, as: UTF8.self)
     }
 
-    /// nil if the answer is 404, and that is `mayLack`.
+    /// Sends a request, and returns the answer's body. With `mayLack`, a 404 gives nil instead of an error.
     @discardableResult private func ask(_ method: String, _ path: String, _ body: String = "", mayLack: Bool = false)
         async throws(ConnectorError) -> [UInt8]?
     {

@@ -4,7 +4,8 @@ internal import Dataflow
 internal import NIOCore
 internal import NIOHTTP1
 
-/// The HTTP port of a ``VersionedStore``.
+/// The HTTP client with which the ClickHouse and OpenSearch sinks (each a ``VersionedStore``) reach their server. It
+/// logs in, limits the time and size of answers, and names the server in errors.
 struct StoreServer: Sendable {
     struct Answer: Sendable {
         let status: UInt
@@ -24,7 +25,8 @@ struct StoreServer: Sendable {
         ConnectorOption("password", .secret, "Where the password is.").inPlace,
     ]
 
-    /// How long an answer may take, how long one may take that has all rows, and how much of one is in memory.
+    /// The time limit of an ordinary answer, the time limit of a scan of all rows, and the most bytes of an answer in
+    /// memory.
     private static let timeout: Duration = .seconds(120)
     private static let scanTimeout: Duration = .seconds(3_600)
     private static let bytesMax: Int = 256 << 20

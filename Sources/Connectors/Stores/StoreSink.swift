@@ -2,8 +2,9 @@ internal import Actors
 internal import Dataflow
 internal import Log
 
-/// The sink for a ``VersionedStore``. It writes a batch slice by slice, and records each slice in the ``StoreMarker``
-/// that the server keeps.
+/// The sink for servers without transactions, ClickHouse and OpenSearch (see ``VersionedStore``). It writes a batch
+/// slice by slice, and records each slice in a ``StoreMarker`` on the server, so that it can continue after a crash.
+/// The marker also names a few recent rows, the *witness*, whose absence shows that the target was emptied or restored.
 actor StoreSink: SinkTarget {
     /// What the log keeps of a batch: its version, that of the batch before or 0, and the number of its slices.
     private struct Note {
@@ -114,7 +115,8 @@ actor StoreSink: SinkTarget {
                 throw Self.loss(
                     "the target lacks the rows that were last written: it was emptied, restored or made anew")
             }
-            // The next try must not miss what this one removes.
+            // The witness must lose the rows that this slice removes, or the next try would take their absence for a
+            // loss.
             mark.witness = staying.isEmpty ? nil : StoreMarker.KeySample(version: witness.version, keys: staying)
             if staying != witness.keys { try await store.store(mark) }
         }

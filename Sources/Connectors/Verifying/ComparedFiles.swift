@@ -3,6 +3,9 @@ internal import Dataflow
 internal import Log
 internal import Reading
 
+// Lets `VERIFY` compare a source or a sink with the files in a folder or the objects in a bucket. The files are read
+// completely, and the last record of each key counts as that key's row.
+
 extension FileConnector: ComparingConnector {
     func remoteSide(of table: FedTable, columns: Int, positions: [String: [UInt8]]) async throws(ConnectorError)
         -> any RemoteSide

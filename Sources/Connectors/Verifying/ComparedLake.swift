@@ -2,6 +2,9 @@ internal import Actors
 internal import Dataflow
 internal import Lake
 
+// Lets `VERIFY` compare a source or a sink with the current snapshot of an Iceberg table. Single rows of such a table
+// are not repaired: a sink must write the table anew.
+
 extension IcebergConnector: ComparingConnector {
     func remoteSide(of table: FedTable, columns: Int, positions: [String: [UInt8]]) throws(ConnectorError)
         -> any RemoteSide

@@ -2,8 +2,8 @@ internal import Actors
 internal import Dataflow
 internal import Reading
 
-/// Compares a sink with Redis. Keys and values are compared as Redis stores them, because they cannot be turned back
-/// into rows. A Redis hash is compared as a JSON object.
+/// Lets `VERIFY` compare a sink with Redis, and repair the differences. Keys and values are compared as Redis stores
+/// them, because they cannot be turned back into rows. A Redis hash is compared as a JSON object.
 extension RedisConnector: ComparingConnector {
     /// About how many keys one request has.
     private static let pageKeys: Int = 1_000

@@ -3,7 +3,8 @@ internal import Dataflow
 internal import Log
 internal import Reading
 
-/// Compares a table with a Kafka topic. The last record of each key counts as the topic's row for that key.
+/// Lets `VERIFY` compare a source or a sink with its Kafka topic. The topic is read completely, and the last record of
+/// each key counts as that key's row.
 extension KafkaConnector: ComparingConnector {
     /// How long reading may stand still, as at an open transaction.
     private static let stallMax: Duration = .seconds(30)

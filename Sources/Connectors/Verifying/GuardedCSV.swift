@@ -2,9 +2,11 @@ internal import Actors
 internal import Dataflow
 internal import Reading
 
-/// Reads back the CSV of a sink that puts `'` before formulas, without these marks.
+/// Lets `VERIFY` read back the CSV of a sink with the option `spreadsheet`. Such a sink puts `'` before each value that
+/// a spreadsheet would run as a formula, and this format removes these marks again.
 ///
-/// A value that itself begins with such a mark looks the same in the file. So a comparison takes it off our rows, too.
+/// A value that itself begins with such a mark looks the same in the file. So a comparison removes the mark from
+/// Dataprism's own rows, too.
 struct GuardedCSV: RecordFormat {
     private let inner = CSVRecordFormat()
 

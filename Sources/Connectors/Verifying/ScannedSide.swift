@@ -4,8 +4,9 @@ internal import Log
 internal import Reading
 internal import Synchronization
 
-/// The remote side of a comparison, for a system that cannot compute checksums and must therefore be read completely. A
-/// hash of each key's last row is kept in memory.
+/// The outside system's side when `VERIFY` compares a table with its copy, for a system that cannot compute checksums
+/// and must therefore be read completely, such as files, Kafka or Redis. A connector supplies the scan, and this type
+/// keeps a hash of each key's last row in memory to find the differences.
 struct ScannedSide: RemoteSide {
     /// Where rows are from. Those of one split come in order, and a higher rank is later.
     struct Location: Sendable {
@@ -19,7 +20,8 @@ struct ScannedSide: RemoteSide {
 
     private let comparison: RowComparison
     private let scan: Scan
-    /// Why it is no difference if it knows nothing of a key of ours, or if it has one that we lack. nil if that is one.
+    /// If `mayLack` is set, a key that only Dataprism has is no difference, and the text says why. `mayHaveMore` is the
+    /// same for a key that only the outside system has.
     var mayLack: String?
     var mayHaveMore: String?
     var columns: [ColumnSchema]?

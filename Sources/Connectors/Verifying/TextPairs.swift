@@ -1,6 +1,7 @@
 internal import Dataflow
 
-/// Rows of a store that has only keys and values, for comparing them as they are stored.
+/// Builds rows of two text columns, a key and a value. `VERIFY` uses them for Redis and OpenSearch, whose entries are
+/// compared as they are stored instead of being turned back into typed rows.
 final class TextPairs {
     private let (keys, values): (ColumnBuilder, ColumnBuilder) = (
         ColumnBuilder(type: .text), ColumnBuilder(type: .text)
@@ -20,7 +21,7 @@ final class TextPairs {
         return count == 0 ? [] : [Delta(columns: [keys.finish(), values.finish()], count: count)]
     }
 
-    /// The value that each key should have. nil for none.
+    /// Returns the value that each differing key should have, or nil for a key that should be deleted.
     static func wanted(by differences: [Delta]) -> [(key: [UInt8], value: [UInt8]?)] {
         var wanted: [[UInt8]: [UInt8]?] = [:]
         for delta in differences {
