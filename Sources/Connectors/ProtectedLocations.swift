@@ -48,7 +48,8 @@ package final class ProtectedLocations: Sendable, Equatable {
 
     var secretFiles: [String] { catalog.withLock { $0 }?.secretFiles() ?? [] }
 
-    /// Whether a topic of these brokers is one of the node's own log. Brokers have many names, so their cluster's id decides.
+    /// Whether a topic of these brokers is one of the node's own log. Brokers have many names, so their cluster's id
+    /// decides.
     func isOfLog(_ topic: String, at brokers: KafkaSettings) async throws(LogError) -> Bool {
         guard case .kafka(let own, let prefix, _) = log, topic.hasPrefix(prefix + "."),
             try await catalog.withLock({ $0 })?.hasTopic(String(topic.dropFirst(prefix.count + 1))) != false

@@ -41,8 +41,8 @@ package struct Secrets: Sendable {
         return try Self.text(of: String(reference.dropFirst(5)), in: folders)
     }
 
-    /// The text that `file:PATH` names for an option that is no secret, such as a schema. Errors may quote it, so it cannot
-    /// be the file of a secret.
+    /// The text that `file:PATH` names for an option that is no secret, such as a schema. Errors may quote it, so it
+    /// cannot be the file of a secret.
     func publicText(_ reference: String) throws(ConnectorError) -> String {
         try Self.text(of: String(reference.dropFirst(5)), in: folders)
     }

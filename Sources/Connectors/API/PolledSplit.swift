@@ -21,9 +21,11 @@ final class PolledSplit {
         /// complete round. Later pages do not count, because a late record may meanwhile have entered an earlier page.
         var nextCursor: Int64?
         var cursor: Int64?
-        /// The split has forgotten the records below this value, so it must not take them again. Before 0.7.0, it was not stored.
+        /// The split has forgotten the records below this value, so it must not take them again. Before 0.7.0, it was
+        /// not stored.
         var forgotten: Int64?
-        /// Without paging: the highest value in the last answer, if more records may follow it. The next round asks from there.
+        /// Without paging: the highest value in the last answer, if more records may follow it. The next round asks
+        /// from there.
         var reached: Int64?
         /// Whether the cursor values are times in microseconds, which the API writes as texts.
         var isTime: Bool?
@@ -102,8 +104,8 @@ final class PolledSplit {
             ? 1 : ["milliseconds": 1000, "microseconds": 1][options.text("cursor_unit") ?? ""] ?? 1_000_000
     }
 
-    /// Whether a value of the cursor is a time after the round's beginning. A number may also be an id, unless the options
-    /// say otherwise.
+    /// Whether a value of the cursor is a time after the round's beginning. A number may also be an id, unless the
+    /// options say otherwise.
     private func isAhead(_ value: Int64, by margin: Int64 = 0) -> Bool {
         guard value > ((place.began ?? 0) + margin) / unit else { return false }
         // A number that would lie beyond the year 10000 as seconds must have another unit.
@@ -119,8 +121,8 @@ final class PolledSplit {
         }
     }
 
-    /// A number without `cursor_unit` counts as a time if some unit puts it between 2001 and 2100. For an id of such a size,
-    /// that only makes the overlap larger.
+    /// A number without `cursor_unit` counts as a time if some unit puts it between 2001 and 2100. For an id of such a
+    /// size, that only makes the overlap larger.
     private func standardOverlap(at cursor: Int64) -> Int64 {
         if place.isTime == true || table.schema.options["cursor_unit"] != nil {
             return Self.standardOverlap * 1_000_000 / unit
@@ -368,9 +370,9 @@ final class PolledSplit {
         return Self.number(text).map { ($0, false) } ?? Self.time(text).map { ($0, true) }
     }
 
-    /// Without a key and an `id_field`, a record is known only by its content, so one that has changed within the overlap would
-    /// become a second row. Returns the values behind the cursor that just one known record has, and just one of this page. These
-    /// two are the same record.
+    /// Without a key and an `id_field`, a record is known only by its content, so one that has changed within the
+    /// overlap would become a second row. Returns the values behind the cursor that just one known record has, and just
+    /// one of this page. These two are the same record.
     private func repeatedValues(among values: [Int64]) -> Set<Int64> {
         guard options.text("id_field") == nil, table.schema.primaryKey.isEmpty, let cursor: Int64 = place.cursor else {
             return []

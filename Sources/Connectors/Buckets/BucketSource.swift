@@ -70,9 +70,9 @@ struct BucketObject: Comparable, Sendable {
 
 /// Appends the records of each object once. Each object is a split, and its name decides its task.
 ///
-/// An object that was begun has a position: its time, and how many of its records are in the log. The position stays for as
-/// long as the bucket lists the object, so an object is read however late it appears. Releases up to 0.6.0 removed the
-/// positions of old objects, and stored a floor instead. The objects below such a floor count as read.
+/// An object that was begun has a position: its time, and how many of its records are in the log. The position stays
+/// for as long as the bucket lists the object, so an object is read however late it appears. Releases up to 0.6.0
+/// removed the positions of old objects, and stored a floor instead. The objects below such a floor count as read.
 struct BucketSource: SplitSource {
     private let table: FedTable
     private let access: BucketAccess

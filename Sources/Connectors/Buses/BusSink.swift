@@ -119,8 +119,8 @@ actor BusSink: SinkTarget {
         self.kept = nil
     }
 
-    /// Removes the retained messages under the rows' former routes. All rows are sent afterwards, because one row's former
-    /// route may be the present route of another.
+    /// Removes the retained messages under the rows' former routes. All rows are sent afterwards, because one row's
+    /// former route may be the present route of another.
     private func clearUnescapedRoutes(of batch: SinkBatch, slices: Int) throws(ConnectorError) {
         guard let publisher: any BusPublisher = self.publisher else {
             throw ConnectorError("the connection to the broker was lost")
@@ -142,8 +142,8 @@ actor BusSink: SinkTarget {
     /// Sends the message in a line of ``RoutedFormat``. A zero byte must follow the id.
     private typealias Send = (_ line: UnsafeRawBufferPointer, _ id: UnsafeRawBufferPointer, _ isRemoved: Bool) -> Void
 
-    /// Sends the messages that `produce` gives, and waits for their confirms. After a failure, it sends no further message
-    /// and gives the connection up.
+    /// Sends the messages that `produce` gives, and waits for their confirms. After a failure, it sends no further
+    /// message and gives the connection up.
     private func deliver(through publisher: any BusPublisher, _ produce: (Send) -> Void) throws(ConnectorError) {
         var failure: ConnectorError?
         produce { line, id, isRemoved in

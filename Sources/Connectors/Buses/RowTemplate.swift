@@ -137,8 +137,8 @@ extension OptionProblem {
 }
 
 extension SinkDefinition {
-    /// Whether a batch begins by removing what a release up to 0.6.0 wrote under keys whose values it did not escape. That
-    /// is the batch with which a sink of that time writes all its rows again.
+    /// Whether a batch begins by removing what a release up to 0.6.0 wrote under keys whose values it did not escape.
+    /// That is the batch with which a sink of that time writes all its rows again.
     func removesUnescapedKeys(in batch: SinkBatch) -> Bool {
         options["escaped"] == nil && input != nil && batch.record.from == nil
     }

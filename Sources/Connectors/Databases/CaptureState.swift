@@ -46,7 +46,8 @@ struct CaptureState: Sendable, Equatable, Codable {
     var hasGap: Bool = false
     /// The marks of our columns when the table was described.
     var columns: [String]?
-    /// The names of the columns that the database's table has got since it was first described, and that we do not read.
+    /// The names of the columns that the database's table has got since it was first described, and that we do not
+    /// read.
     var added: [String]?
     /// What ``ChangeStream/include(_:)`` has last returned.
     var inclusion: String?

@@ -181,8 +181,9 @@ extension CapturedTables {
         }
     }
 
-    /// Whether a new copy must wait until the stream has reached the table's description. Earlier transactions may insert
-    /// rows that have gone without a trace since, as with a truncated partition, and a copy removes only older rows.
+    /// Whether a new copy must wait until the stream has reached the table's description. Earlier transactions may
+    /// insert rows that have gone without a trace since, as with a truncated partition, and a copy removes only older
+    /// rows.
     func awaitsStream(_ table: CapturedTable) -> Bool {
         guard !stream.tellsAlterations, let state: CaptureState = table.state, let copy = state.copy else {
             return false

@@ -22,7 +22,8 @@ struct CopyDifference: Sendable {
         let ends: [Int64] = try await task.ends(of: table)
         let starts: [Int64] = try await task.beginnings(of: table)
         var comparison = CopyComparison(table, task, offsets: zip(starts, ends).map { min($0, $1)..<$1 }, copy: copy)
-        // With `newest_by`, a key's last record need not be its row. Until a schema version has ends, its records have no known values.
+        // With `newest_by`, a key's last record need not be its row. Until a schema version has ends, its records have
+        // no known values.
         var isComparable: Bool =
             table.schema.options["newest_by"] == nil
             && table.schema.lineage?.schemaVersions.contains { $0.ends == nil } != true

@@ -45,8 +45,8 @@ protocol DatabaseSession: AnyObject, TransactionLister {
     func earlier(_ time: String, microseconds: Int64) -> String
     /// An expression for the present, as a column of times would have it.
     func now(for column: RemoteColumn) -> String
-    /// An expression for the first 48 bits of the MD5 of these values, or in MySQL of their SHA-256. They should be spelled as
-    /// our columns spell them. The byte 1 stands between them, and the byte 2 for NULL.
+    /// An expression for the first 48 bits of the MD5 of these values, or in MySQL of their SHA-256. They should be
+    /// spelled as our columns spell them. The byte 1 stands between them, and the byte 2 for NULL.
     func hash(of fields: [TableBinding.Field]) -> String
 
     // MARK: Capture

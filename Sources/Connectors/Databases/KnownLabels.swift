@@ -1,7 +1,7 @@
 internal import Dataflow
 
-/// The labels that the enum columns of a captured table are known to have. PostgreSQL's stream does not say that an enum has
-/// got a label, so a row with an unknown label is the first sign of it.
+/// The labels that the enum columns of a captured table are known to have. PostgreSQL's stream does not say that an
+/// enum has got a label, so a row with an unknown label is the first sign of it.
 struct KnownLabels {
     private var columns: [(field: Int, labels: [[UInt8]])]
     private var hasNewLabel: Bool = false

@@ -19,8 +19,8 @@ protocol TransactionLister {
 
 /// The transactions that a polling source has seen open, and how far back their rows may lie. This is a stored format.
 ///
-/// A transaction takes its cursor values after it has begun. So these are higher than the highest value that the table had
-/// before the last look which did not show the transaction. When it ends, the source reads again from that value.
+/// A transaction takes its cursor values after it has begun. So these are higher than the highest value that the table
+/// had before the last look which did not show the transaction. When it ends, the source reads again from that value.
 struct OpenTransactions: Equatable, Codable {
     /// A cursor value, as the database's literal. nil stands for the table's beginning.
     struct Floor: Equatable, Codable {

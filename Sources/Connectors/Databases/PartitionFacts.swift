@@ -6,12 +6,14 @@ struct PartitionFacts: Sendable, Equatable, Codable {
     struct Claim: Sendable, Equatable, Codable {
         let partition: String
         /// The transaction that wrote the first row that the partition has ever had. The stream must tell it before
-        /// ``deadline``. If this is nil, the partition had no rows at ``deadline``, and the stream must tell none before.
+        /// ``deadline``. If this is nil, the partition had no rows at ``deadline``, and the stream must tell none
+        /// before.
         let writer: UInt32?
         let deadline: UInt64
     }
 
-    /// The ids of the partitions of which the source has no rows. The stream names such a partition before it changes it.
+    /// The ids of the partitions of which the source has no rows. The stream names such a partition before it changes
+    /// it.
     var empty: Set<String> = []
     var claims: [Claim] = []
 }

@@ -60,7 +60,8 @@ struct PollingSource: SplitSource {
     private static let nullsMax: Int = 10_000
     /// The number of highest cursor values that may be far too high without hiding later changes.
     private static let outliersMax: Int = 10
-    /// A pass over all rows waits so long for the transactions that are open. After a slower one, all rows are read again.
+    /// A pass over all rows waits so long for the transactions that are open. After a slower one, all rows are read
+    /// again.
     private static let transactionTimeout: Duration = .seconds(2)
 
     func run(_ task: SourceTask) async throws(ConnectorError) {
@@ -111,8 +112,8 @@ struct PollingSource: SplitSource {
             isStopped: position.changes?.contains(where: \.stopsTable) == true)
     }
 
-    /// Why a source would miss the rows of slow transactions, and what to do. nil if it would not, or if the user has said
-    /// with `overlap` how far back they may lie.
+    /// Why a source would miss the rows of slow transactions, and what to do. nil if it would not, or if the user has
+    /// said with `overlap` how far back they may lie.
     static func missingOverlap(_ table: RemoteTable, _ options: OptionValues, hiddenBecause reason: String?) -> String?
     {
         guard options.text("overlap") == nil, let reason else { return nil }

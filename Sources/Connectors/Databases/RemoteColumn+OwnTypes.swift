@@ -47,8 +47,8 @@ extension RemoteTable {
 extension TableBinding {
     /// Completes the changes of the columns' values with the changes of how they compare, such as an enum's new label.
     ///
-    /// A column of an upstream type always follows the database. A plain text does so only in a source that has found its
-    /// columns by the present rules. In other sources, a user or an earlier release has chosen text.
+    /// A column of an upstream type always follows the database. A plain text does so only in a source that has found
+    /// its columns by the present rules. In other sources, a user or an earlier release has chosen text.
     func withOwnTypes(_ given: [SchemaChange], of schema: TableSchema) -> [SchemaChange] {
         let findsOwnTypes: Bool = schema.rules.findsDatabaseTypes
         var changes: [SchemaChange] = given

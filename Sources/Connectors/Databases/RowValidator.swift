@@ -3,10 +3,11 @@ internal import Dataflow
 internal import Log
 internal import Reading
 
-/// Finds out which of a ``RowEncoder``'s rows the table will refuse, before they are appended. A dead letter changes no row,
-/// so the source itself must remove the row that the key had before.
+/// Finds out which of a ``RowEncoder``'s rows the table will refuse, before they are appended. A dead letter changes no
+/// row, so the source itself must remove the row that the key had before.
 ///
-/// The table's own decoder decides, so no reason for a dead letter is missed. Rows are decoded together, and no values are built.
+/// The table's own decoder decides, so no reason for a dead letter is missed. Rows are decoded together, and no values
+/// are built.
 final class RowValidator {
     /// The result of validating one row or deletion.
     struct Verdict {

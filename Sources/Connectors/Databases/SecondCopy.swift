@@ -13,8 +13,8 @@ final class SecondCopy {
     /// The literals of the last key that was read. nil before the first chunk.
     var lastKey: [String]?
     private let spool = RecordSpool()
-    /// The records in the file, and the newer ones that are too few for it. Once the comparison has begun, these are only the
-    /// changes that have come since.
+    /// The records in the file, and the newer ones that are too few for it. Once the comparison has begun, these are
+    /// only the changes that have come since.
     private var chunks: [PackedRecords] = []
     private var rest = RecordSet()
     private var comparison: (task: Task<Void, Never>, outcome: Outcome)?

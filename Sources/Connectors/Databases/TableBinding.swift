@@ -20,7 +20,8 @@ struct TableBinding: Sendable, Equatable, Codable {
     /// Our columns whose names have gone to other columns, and those whose columns have got other types.
     private var replaced: Set<String>?
     private var retyped: Set<String>?
-    /// Our columns that were dropped on both sides, and are kept for a rollback. Each takes the next column of its name.
+    /// Our columns that were dropped on both sides, and are kept for a rollback. Each takes the next column of its
+    /// name.
     private var abandoned: Set<String>?
     /// How often changes were accepted. The count is part of each change's token, so that no token comes twice.
     private var acceptances: Int?

@@ -19,8 +19,8 @@ struct TableWrite {
     /// A statement is sent when it has so many bytes, or so many conditions.
     static let (bytesMax, conditionsMax): (Int, Int) = (512 << 10, 200)
 
-    /// Fewer rows do not pay for making a temporary table. MariaDB gains nothing from one, and MySQL refuses `LOAD DATA LOCAL`
-    /// by default, so both always get statements.
+    /// Fewer rows do not pay for making a temporary table. MariaDB gains nothing from one, and MySQL refuses `LOAD DATA
+    /// LOCAL` by default, so both always get statements.
     private static let bulkRowsMin: Int = 1000
 
     var removedCount: Int { removed.count }

@@ -28,7 +28,8 @@ struct FileClassifier {
 
     /// Files that show a folder to be a data directory, a log, a place of backups, or a mount of `/proc`.
     private static let signs: [String] = ["log-id", "log.sqlite", "backup.lock", "thread-self"]
-    /// The private files in a folder of `dataprism init`. Its certificates are public, and users may keep other files there.
+    /// The private files in a folder of `dataprism init`. Its certificates are public, and users may keep other files
+    /// there.
     private static let keyNames: Set<Substring> = [
         "admin.token", "cluster.secret", "dataprism.yaml", "ca.key", "cluster-ca.key", "http.key", "cluster.key",
     ]

@@ -2,7 +2,8 @@ package import Actors
 package import Dataflow
 package import Reading
 
-/// A whole file as a table's reader gets it: decompressed, in UTF-8, and unpacked to JSON lines if its format is packed.
+/// A whole file as a table's reader gets it: decompressed, in UTF-8, and unpacked to JSON lines if its format is
+/// packed.
 package struct FileContent {
     private let stream: FileStream
 

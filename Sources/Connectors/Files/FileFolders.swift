@@ -52,7 +52,8 @@ package struct FileFolders: Sendable, Equatable {
         return descriptor
     }
 
-    /// The files that a path stands for. A pattern matches only regular files that are not a node's own. Known files are not examined again.
+    /// The files that a path stands for. A pattern matches only regular files that are not a node's own. Known files
+    /// are not examined again.
     func files(matching path: String, known: Set<String> = []) throws(ConnectorError) -> [String] {
         let isPattern = FilePattern.isPattern(path)
         // Names outside the folders must stay secret, too.

@@ -6,8 +6,8 @@ enum FilePattern {
 
     static func isPattern(_ path: String) -> Bool { path.utf8.contains(where: isWild) }
 
-    /// The files that a path stands for, sorted: the path itself, or those that match. A part `**` stands for any number
-    /// of folders.
+    /// The files that a path stands for, sorted: the path itself, or those that match. A part `**` stands for any
+    /// number of folders.
     static func files(matching path: String) -> [String] {
         isPattern(path) ? Set(expanded(path) { matches($0, isStrict: false) ?? [] }).sorted() : [path]
     }

@@ -96,7 +96,8 @@ struct FilePosition: Codable, Sendable, Equatable {
     }
 }
 
-/// Hashes of the first and the last few records that were read. They show whether a new text is an old one with changes.
+/// Hashes of the first and the last few records that were read. They show whether a new text is an old one with
+/// changes.
 struct RecordSamples: Codable, Sendable, Equatable {
     private var first: [UInt64] = []
     private var last: [UInt64] = []

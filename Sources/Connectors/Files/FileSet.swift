@@ -140,8 +140,8 @@ package final class FileSet {
 
     private func origin(_ place: Int) -> Origin { positions[place].origin(at: place, isFollowed: options.isFollowed) }
 
-    /// Whether a single path is followed. Its texts then come one after the other, and no other file can appear. So they need
-    /// no origins, and the watermark moves with each record.
+    /// Whether a single path is followed. Its texts then come one after the other, and no other file can appear. So
+    /// they need no origins, and the watermark moves with each record.
     private var isOneSequence: Bool {
         options.isFollowed && share.count == 1 && files.schema.rules.readsFollowedFileAsOneSequence
             && files.schema.lateTime != nil && !FilePattern.isPattern(options.path)
@@ -335,8 +335,8 @@ package final class FileSet {
         for place in deleted.dropLast(Self.deletedMax) { forget(place) }
     }
 
-    /// A file that was not open may have been saved anew, and a later copy may have got its former inode. That looks like
-    /// a rename, but the text is still at its path, and is older than the copy.
+    /// A file that was not open may have been saved anew, and a later copy may have got its former inode. That looks
+    /// like a rename, but the text is still at its path, and is older than the copy.
     private func original(of place: Int) -> FoundFile? {
         guard cursors[place] == nil, let copy: FoundFile = listing[positions[place].id],
             copy.path != positions[place].path,
@@ -354,7 +354,8 @@ package final class FileSet {
     private func follow(_ place: Int, to file: FoundFile) throws(ConnectorError) -> Bool {
         if let cursor: FileCursor = cursors[place] {
             guard try cursor.isUnchanged() else { return false }
-            // A file that was written to without growing may have been edited anywhere. Opening it again compares all of it.
+            // A file that was written to without growing may have been edited anywhere. Opening it again compares all
+            // of it.
             if let read = whenRead[file.id], read.path == file.path, read.size == file.size, read.time != file.time {
                 cursors[place] = nil
             }

@@ -8,8 +8,8 @@ internal import Reading
 ///
 /// A batch is first written to a hidden file and synced. Then the log records it, and the file gets its name. So for
 /// each recorded file, either the hidden or the finished one exists, unless somebody has taken the finished one away. A
-/// file's name has the number of its last epoch: `<sink>-000000000042.ndjson`. With several tasks, each writes a file of
-/// its own, whose name ends with the task's number: `<sink>-000000000042-1.ndjson`.
+/// file's name has the number of its last epoch: `<sink>-000000000042.ndjson`. With several tasks, each writes a file
+/// of its own, whose name ends with the task's number: `<sink>-000000000042-1.ndjson`.
 actor FileSink: SinkTarget {
     private let sink: SinkDefinition
     private let folder: String

@@ -57,8 +57,8 @@ struct FileTrial {
         }
     }
 
-    /// Looks for values that a column would accept and change, such as the code `008` far down among numbers. Returns whether
-    /// a column has got another type.
+    /// Looks for values that a column would accept and change, such as the code `008` far down among numbers. Returns
+    /// whether a column has got another type.
     private func keepValues(_ description: inout InputDescription) throws(ConnectorError) -> Bool {
         guard description.columns.contains(where: { $0.type != .text }) else { return false }
         let texts: InputDescription = description.withTextColumns

@@ -63,7 +63,8 @@ struct SpreadSamples: Codable, Sendable, Equatable {
         /// Whether the new text has more than half of the samples, and at least two.
         var hasMost: Bool { foundCount > max(1, samples.hashes.count / 2) }
 
-        /// Whether more than half of the new text's records seem to be old ones, as after a filter. It takes three samples.
+        /// Whether more than half of the new text's records seem to be old ones, as after a filter. It takes three
+        /// samples.
         var isMostlyOld: Bool { foundCount >= 3 && 2 * foundCount * samples.step > recordCount }
 
         mutating func look(in records: RecordSet) {

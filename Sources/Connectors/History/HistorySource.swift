@@ -105,8 +105,8 @@ struct HistorySource: DividedSource {
 
     /// Reads all files. Returns the records before the seam, and their number.
     ///
-    /// The counts are those of the first day that is left out. If nothing is, they are those of the files' last moments, which may
-    /// be incomplete because events come late.
+    /// The counts are those of the first day that is left out. If nothing is, they are those of the files' last
+    /// moments, which may be incomplete because events come late.
     private func sortFiles(noting progress: inout HistoryProgress, _ task: SourceTask) async throws(ConnectorError)
         -> (RecordSorter, count: Int, nearSeam: SeamCounts)
     {
@@ -131,7 +131,8 @@ struct HistorySource: DividedSource {
             let times = reader.times(of: withDeletionsAsRows(records), appendTime: table.context.created)
             var number = 0
             records.forEachRecord { key, value in
-                // A deletion without a time follows all that was read before it. Records that will be refused come first.
+                // A deletion without a time follows all that was read before it. Records that will be refused come
+                // first.
                 let time = times[number] ?? (value == nil ? highest : .min)
                 number += 1
                 if let until = history.until, time >= until {
@@ -180,8 +181,9 @@ struct HistorySource: DividedSource {
 
     // MARK: The seam
 
-    /// For files that end before the seam: the time from which the live input has all of their last records. It takes over there,
-    /// because it also has the events that came after the export. nil if it lacks the files' very last records.
+    /// For files that end before the seam: the time from which the live input has all of their last records. It takes
+    /// over there, because it also has the events that came after the export. nil if it lacks the files' very last
+    /// records.
     ///
     /// - Parameter loaded: the time up to which an earlier try has appended records.
     private func earlierSeam(among last: SeamCounts, after loaded: Int64?, _ task: SourceTask)
@@ -194,7 +196,8 @@ struct HistorySource: DividedSource {
         return seam <= all.upperBound && seam != loaded ? seam : nil
     }
 
-    /// Records of the files were left out because the live input should have them. This waits until it is known to have them.
+    /// Records of the files were left out because the live input should have them. This waits until it is known to have
+    /// them.
     private func waitForOverlap(with leftOut: SeamCounts, _ task: SourceTask) async throws(ConnectorError) {
         let found: OverlapSearch.Findings? = try await search(for: leftOut, task) { found in
             if found.hasSeenAll { task.show(gap(in: found), of: table, isFailure: true) }

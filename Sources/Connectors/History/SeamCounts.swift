@@ -8,7 +8,8 @@ internal import Dataflow
 struct SeamCounts: Sendable {
     /// The count for each second, by the second's first microsecond.
     private var counts: [Int64: Int] = [:]
-    /// Files often have coarser times than the live input. This is the longest of ``units`` that all their times are multiples of.
+    /// Files often have coarser times than the live input. This is the longest of ``units`` that all their times are
+    /// multiples of.
     private var unit: Int64 = SeamCounts.units[0]
     private var countAtLastPruning: Int = 0
 

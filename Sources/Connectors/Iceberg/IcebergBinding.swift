@@ -60,8 +60,8 @@ struct IcebergBinding: Equatable, Codable {
     /// Stands for the field of a declined column, whose values the records lack.
     private static let declinedID: Int = -1
 
-    /// Call it before records are written with these fields. Returns whether earlier ones have the values of another field under
-    /// the name of one of our columns, so that the table must be copied again.
+    /// Call it before records are written with these fields. Returns whether earlier ones have the values of another
+    /// field under the name of one of our columns, so that the table must be copied again.
     mutating func log(_ fields: [String: JSONTree], for schema: TableSchema) -> Bool {
         let numbers: [String: Int] = fields.compactMapValues { $0["id"].integer }
         let isStale: Bool = schema.received.columns.contains {

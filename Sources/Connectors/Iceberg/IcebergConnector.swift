@@ -178,7 +178,8 @@ struct IcebergAccess: Sendable {
         return FolderCatalog(try await files(or: ""), writes: writes)
     }
 
-    /// The place that the statement names. A catalog alone can name only a bucket, because files need a right of their own.
+    /// The place that the statement names. A catalog alone can name only a bucket, because files need a right of their
+    /// own.
     func files(or location: String, vended: [String: String] = [:]) async throws -> any FileStore {
         if let folder: String = options.text("folder") { return FolderStore(folder, in: folders) }
         var given: [String: String] = ["path": options.text("path") ?? location]

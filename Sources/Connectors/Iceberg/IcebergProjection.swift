@@ -87,7 +87,8 @@ struct IcebergProjection {
         return parts.filter { $0 != .null }.compactMap(unsupported).first
     }
 
-    /// Files that were not written for Iceberg have no ids. The table's name mapping gives them, or else their names count.
+    /// Files that were not written for Iceberg have no ids. The table's name mapping gives them, or else their names
+    /// count.
     private static func find(_ field: JSONTree, among stored: [Stored], _ mapping: JSONTree) -> (
         place: Int, mapping: JSONTree
     )? {

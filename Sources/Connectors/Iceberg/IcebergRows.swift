@@ -263,8 +263,9 @@ final class IcebergRows {
         return files
     }
 
-    /// Whether a release before 0.6.0 has written the data file. Its statistics have bounds, but do not count NULLs. Another
-    /// engine that deletes by a condition may then take all its rows to meet that condition, and drop the whole file.
+    /// Whether a release before 0.6.0 has written the data file. Its statistics have bounds, but do not count NULLs.
+    /// Another engine that deletes by a condition may then take all its rows to meet that condition, and drop the whole
+    /// file.
     func hidesNulls(_ file: IcebergFile) -> Bool {
         file.content == .data && file.statistics.nulls.isEmpty && !file.statistics.lower.isEmpty
             && table.isOwn(file.path)

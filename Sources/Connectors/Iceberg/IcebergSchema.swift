@@ -58,7 +58,8 @@ enum IcebergSchema {
             }
     }
 
-    /// The fields for a sink's columns. Those that the table has keep their numbers, also if they were renamed or widened.
+    /// The fields for a sink's columns. Those that the table has keep their numbers, also if they were renamed or
+    /// widened.
     ///
     /// - Parameter keepsRows: whether rows stay in the table. Otherwise a column may get any other type.
     /// - Parameter renamed: the former names of columns.

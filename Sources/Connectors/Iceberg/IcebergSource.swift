@@ -221,7 +221,8 @@ struct IcebergSource: SplitSource {
         return side
     }
 
-    /// The table's fields, by the names that they get in records. Those without a column go there too, for later versions.
+    /// The table's fields, by the names that they get in records. Those without a column go there too, for later
+    /// versions.
     private func fields(of table: IcebergTable, _ ids: inout [String: Int]) throws -> [String: JSONTree] {
         var (rest, found): ([JSONTree], [String: JSONTree]) = (table.schema["fields"].elements, [:])
         for name in fed.schema.received.columns.map(\.name) {

@@ -214,8 +214,8 @@ extension IcebergTable {
                 )))
     }
 
-    /// Removes all other snapshots, except those of tags and branches, and deletes the files that only they have needed.
-    /// Returns the addresses of all that is still needed.
+    /// Removes all other snapshots, except those of tags and branches, and deletes the files that only they have
+    /// needed. Returns the addresses of all that is still needed.
     ///
     /// - Parameters:
     ///   - folders: it deletes nothing outside these folders of the table.

@@ -54,7 +54,8 @@ final class KafkaConverter {
         messages = KafkaMessages(table, format)
     }
 
-    /// The records as the log holds them, with their offsets and times. A tombstone that was added has those of its record.
+    /// The records as the log holds them, with their offsets and times. A tombstone that was added has those of its
+    /// record.
     ///
     /// - Parameter isOnly: whether the topic has no other partition.
     func convert(_ found: KafkaRecords, partition: Int, isOnly: Bool) async throws(ConnectorError) -> KafkaRecords {

@@ -23,7 +23,8 @@ final class KafkaCopy {
     private var merge: KafkaMerge?
     private var tombstones: KafkaTombstones?
     private var marks: OriginMarkers
-    /// Whether marks wait that change which partitions hold the watermark back. They are appended even if no record comes.
+    /// Whether marks wait that change which partitions hold the watermark back. They are appended even if no record
+    /// comes.
     private var hasUrgentMarks: Bool = false
     /// For each partition, since when it has had no record. nil once the log says that it is idle.
     private var silentSince: [Int: ContinuousClock.Instant] = [:]
@@ -104,8 +105,8 @@ final class KafkaCopy {
             position.move(to: cursors, before: merge)
             position.keyFormat = converter.foundKeyFormat
             let hasMarks: Bool = exchange(&hasUrgentMarks, with: false) || hasRecords
-            // Where a table begins is settled before its first record comes. And the end of a transaction is no record: once it is
-            // deleted, it must not look like one that was missed.
+            // Where a table begins is settled before its first record comes. And the end of a transaction is no record:
+            // once it is deleted, it must not look like one that was missed.
             if hasMarks || looks && position != written {
                 try await writer.append(
                     batches, marks: hasMarks ? marks.takeRest() : [], position: position.bytes,
@@ -166,7 +167,8 @@ final class KafkaCopy {
     /// How many bytes are read from a partition at once.
     private var share: Int { Self.share(of: bytesMax, among: cursors.count) }
 
-    /// A partition is read on before all of its records are merged, so that a few records with a wrong time cannot hold it up.
+    /// A partition is read on before all of its records are merged, so that a few records with a wrong time cannot hold
+    /// it up.
     private func hasRoom(in partition: Int) -> Bool { merge?.waitingBytes(in: partition) ?? 0 < share / 2 }
 
     /// Returns the records that have arrived, without waiting for more.

@@ -68,7 +68,8 @@ struct KafkaMerge {
         queues[partition] = Queue(batch: all, mergeTimes: Self.inLine(all.times))
     }
 
-    /// The longest sequence of times that never goes back stays. Each other time becomes that of its neighbour in the sequence.
+    /// The longest sequence of times that never goes back stays. Each other time becomes that of its neighbour in the
+    /// sequence.
     private static func inLine(_ times: [Int64]) -> [Int64] {
         guard zip(times, times.dropFirst()).contains(where: { $0 > $1 }) else { return times }
         // For each length, the index of the least time at which such a sequence ends.
@@ -143,7 +144,8 @@ struct KafkaMerge {
         return (RecordSet(bytes: bytes, lengths: lengths), stamps)
     }
 
-    /// Notes a record as its key's last one. Returns false instead if another partition has brought a younger record of that key.
+    /// Notes a record as its key's last one. Returns false instead if another partition has brought a younger record of
+    /// that key.
     private mutating func remember(_ stamp: Stamp, ofKey hash: UInt64) -> Bool {
         if let last: Stamp = recent[hash] ?? earlier[hash], last.partition != stamp.partition, last.time > stamp.time {
             return false

@@ -22,7 +22,8 @@ package protocol KafkaOutput: Sendable {
     /// Returns the offset at which the next mark will be written, or a lower offset.
     func marksEnd() async throws(LogError) -> Int64
 
-    /// The value of the newest committed mark with a key between two offsets. nil if there is none, and empty if it was deleted.
+    /// The value of the newest committed mark with a key between two offsets. nil if there is none, and empty if it was
+    /// deleted.
     func mark(of key: String, from start: Int64, to end: Int64) async throws(LogError) -> [UInt8]?
 
     /// Makes the producer of the next appends. Its transactions have that id; with nil it has none.

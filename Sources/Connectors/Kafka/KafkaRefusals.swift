@@ -80,8 +80,8 @@ final class KafkaRefusals {
         }
     }
 
-    /// For a topic that is read in place, where each offset has one record: a refused record gets its tombstone as its key.
-    /// ``SourceDecoder`` makes both a dead letter and a deletion of that.
+    /// For a topic that is read in place, where each offset has one record: a refused record gets its tombstone as its
+    /// key. ``SourceDecoder`` makes both a dead letter and a deletion of that.
     func withTombstonesAsKeys(_ records: RecordSet, of found: KafkaRecords, _ messages: KafkaMessages) -> RecordSet {
         var tombstones: [Int: [UInt8]] = [:]
         for refusal in find(in: records, of: found, messages) { tombstones[refusal.index] = refusal.tombstone }

@@ -29,7 +29,8 @@ enum KafkaStart {
 
     init(of table: TableSchema) { self = table.options["start"].flatMap { KafkaStart($0) } ?? .position(.earliest) }
 
-    /// A bare number counts microseconds since 1970. A small one was most likely meant as an offset, or in another unit.
+    /// A bare number counts microseconds since 1970. A small one was most likely meant as an offset, or in another
+    /// unit.
     static func doubt(about table: TableSchema) -> String? {
         guard let number: Int64 = table.options["start"].flatMap({ Int64($0) }), (1..<100_000_000_000_000) ~= number
         else { return nil }
@@ -37,7 +38,8 @@ enum KafkaStart {
             "start = '\(number)' is a time in microseconds, before 1974. Give a timestamp, or partitions with their offsets, such as 0:\(number)"
     }
 
-    /// The offset in each partition. One that a list or a group leaves out stays at its `present` offset, if it has one.
+    /// The offset in each partition. One that a list or a group leaves out stays at its `present` offset, if it has
+    /// one.
     func find(in topic: String, partitions count: Int, present: [Int64] = [], _ metadataClient: KafkaConsumer)
         async throws(LogError) -> [Int64]
     {

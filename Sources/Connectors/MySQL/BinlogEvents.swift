@@ -148,8 +148,8 @@ final class BinlogEvents {
         return false
     }
 
-    /// The first byte says whether the transaction is one statement (1), and whether the number of a group commit (2) or the
-    /// name of an XA transaction (0xC0) follows. The byte after these has the phases of an `ALTER TABLE`.
+    /// The first byte says whether the transaction is one statement (1), and whether the number of a group commit (2)
+    /// or the name of an XA transaction (0xC0) follows. The byte after these has the phases of an `ALTER TABLE`.
     private func readMariaDBFlags(_ start: WireCursor) {
         var body: WireCursor = start
         let flags: UInt8 = body.byte()
@@ -160,7 +160,8 @@ final class BinlogEvents {
         isUnfinishedAlteration = flags & 0xC0 == 0 && body.byte() & (begins | givesUp) != 0
     }
 
-    /// MySQL 8.3 has added this event, in a format of numbered fields. Its first ones are flags, a UUID, a number and a tag.
+    /// MySQL 8.3 has added this event, in a format of numbered fields. Its first ones are flags, a UUID, a number and a
+    /// tag.
     private func readTaggedGTID(_ start: WireCursor) {
         var body: WireCursor = start
         /// The count of 1 bits at the low end of the first byte is the count of further bytes.

@@ -34,7 +34,8 @@ final class EmptyPartitions {
     private var written: Written = .nothing
     /// Where the log ended after the probe. An earlier statement may mean another partition of the same name.
     private var probedAt: UInt64 = 0
-    /// An offset inside the last transaction that has changed the table. A probe counts only if it sees that transaction.
+    /// An offset inside the last transaction that has changed the table. A probe counts only if it sees that
+    /// transaction.
     private var changedAt: UInt64 = 0
     private var isPartitioned = true
     private var needsProbe = true
@@ -99,7 +100,8 @@ final class EmptyPartitions {
         probeSoon()
     }
 
-    /// Call it for a statement that drops or truncates these partitions. Returns whether all of them were certainly empty.
+    /// Call it for a statement that drops or truncates these partitions. Returns whether all of them were certainly
+    /// empty.
     func noteEmptied(_ names: [String], at offset: UInt64, _ session: MySQLSession) throws(ConnectorError) -> Bool {
         var wereEmpty = true
         for name in names.map({ $0.uppercased() }) {

@@ -242,7 +242,8 @@ struct LoggedAlteration {
         return changes
     }
 
-    /// The value that the rows get for each column that it adds, by the column's name in capitals. Only certain ones are told.
+    /// The value that the rows get for each column that it adds, by the column's name in capitals. Only certain ones
+    /// are told.
     func addedValues(in table: RemoteTable) -> [String: String?] {
         var values: [String: String?] = [:]
         for case .addsColumn(let name, let value?) in clauses where !altersDefaults {
@@ -287,13 +288,14 @@ struct LoggedAlteration {
         }
     }
 
-    /// Whether the rows that the log has around this statement are read rightly with the present description. They are not if the
-    /// description shows a later statement that has moved columns.
+    /// Whether the rows that the log has around this statement are read rightly with the present description. They are
+    /// not if the description shows a later statement that has moved columns.
     ///
-    /// - Parameter oldIsAhead: whether `old` was taken after this statement. The rows before the statement were then read with it.
+    /// - Parameter oldIsAhead: whether `old` was taken after this statement. The rows before the statement were then
+    ///   read with it.
     func fitsDescriptions(_ old: RemoteTable, _ new: RemoteTable, oldIsAhead: Bool) -> Bool {
-        // Rows from before a new column are too short for the description, which is noticed. But the server's hidden columns
-        // come last, and would pass for new ones.
+        // Rows from before a new column are too short for the description, which is noticed. But the server's hidden
+        // columns come last, and would pass for new ones.
         let hasHiddenColumns: Bool = mayAddHiddenColumn || old.hiddenCount != 0 || new.hiddenCount != 0
         var added: [String] = []
         for clause in clauses {

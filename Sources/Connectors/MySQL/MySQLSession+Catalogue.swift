@@ -95,7 +95,8 @@ extension MySQLSession {
         return table
     }
 
-    /// Has MariaDB turn each number into a value of the column's type: a recursive query has the types of its first row.
+    /// Has MariaDB turn each number into a value of the column's type: a recursive query has the types of its first
+    /// row.
     private func labels(of column: RemoteColumn, in table: RemoteTable) throws(ConnectorError) -> [String] {
         let count: Int = BinlogValues.labels(in: column.declared).count
         try query("SET max_recursive_iterations = 65536")
@@ -109,7 +110,8 @@ extension MySQLSession {
         ).map { $0[0] ?? "" }
     }
 
-    /// The triggers, views, routines and foreign keys that the user may see. Each has the name by which a statement sets it off.
+    /// The triggers, views, routines and foreign keys that the user may see. Each has the name by which a statement
+    /// sets it off.
     func programs() throws(ConnectorError) -> [(name: String, body: LoggedStatement)] {
         // A text in double quotes may be a name.
         let client = ClientSettings(mode: ClientSettings.ansiQuotes, isMariaDB: isMariaDB)

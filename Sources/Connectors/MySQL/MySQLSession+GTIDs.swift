@@ -3,8 +3,8 @@ internal import Actors
 // Lets a MySQL or MariaDB source continue after a failover. Offsets in the binary log differ between servers, so the
 // source also stores global transaction ids (GTIDs), and finds the same point in the new server's log by them.
 
-/// Global transaction ids, as the highest number that each origin has given. An origin is `uuid` or `uuid:tag` in MySQL, and
-/// `domain-server` in MariaDB. This is a stored format.
+/// Global transaction ids, as the highest number that each origin has given. An origin is `uuid` or `uuid:tag` in
+/// MySQL, and `domain-server` in MariaDB. This is a stored format.
 typealias GTIDs = [String: UInt64]
 
 extension GTIDs {

@@ -22,8 +22,8 @@ extension MySQLSession {
         ).first.map { "its engine is \($0[0] ?? "")" }
     }
 
-    /// A transaction that has written is known by its number. Any other is known by its connection, and so is a statement that
-    /// has not reached InnoDB yet, because `now()` is the time at which a statement begins.
+    /// A transaction that has written is known by its number. Any other is known by its connection, and so is a
+    /// statement that has not reached InnoDB yet, because `now()` is the time at which a statement begins.
     func openTransactions() throws(ConnectorError) -> [OpenTransaction] {
         var connections = Set(
             try query(
@@ -48,8 +48,8 @@ extension MySQLSession {
             + writers.sorted().map { OpenTransaction(id: $0, stage: 1) }
     }
 
-    /// `information_schema.innodb_trx` would be easier to read. But it is a cache, which is never renewed while anybody reads
-    /// it ten times a second.
+    /// `information_schema.innodb_trx` would be easier to read. But it is a cache, which is never renewed while anybody
+    /// reads it ten times a second.
     private func transactionLines() throws(ConnectorError) -> [String] {
         let lines: [String] = try row(Self.statusStatement, count: 3)[2].utf8.split(separator: 0x0A).map {
             String(decoding: $0, as: UTF8.self)

@@ -8,8 +8,8 @@ internal import Reading
 extension MySQLSession {
     private static let lacksPrivilege: UInt32 = 1227
 
-    /// Whether the binary log has the rows that foreign keys change. MySQL logs them since 9.6, unless InnoDB is told to make
-    /// these changes itself. A replica makes them as its source has, and nothing says how that was.
+    /// Whether the binary log has the rows that foreign keys change. MySQL logs them since 9.6, unless InnoDB is told
+    /// to make these changes itself. A replica makes them as its source has, and nothing says how that was.
     func logsCascades() throws(ConnectorError) -> Bool {
         guard !isMariaDB, mysql_get_server_version(handle) >= 90_600 else { return false }
         do throws(ConnectorError) {
@@ -41,8 +41,8 @@ extension MySQLSession {
         return nil
     }
 
-    /// Why a source would miss updates or deletions of the table, and what to do. nil if it would not, if it asks for inserts
-    /// only, or if an earlier release has created it.
+    /// Why a source would miss updates or deletions of the table, and what to do. nil if it would not, if it asks for
+    /// inserts only, or if an earlier release has created it.
     func uncapturedChanges(of table: RemoteTable, for source: TableSchema) throws(ConnectorError) -> String? {
         guard source.rules.refusesUnsafeDefinitions, !source.takesInsertsOnly, table.obstacle == nil else {
             return nil

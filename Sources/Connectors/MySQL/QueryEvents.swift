@@ -13,8 +13,8 @@ final class QueryEvents {
     private var conversions: [Conversion: String] = [:]
 
     struct Event {
-        /// The statement as its client meant it. A server writes some statements itself, in UTF-8, but still names the client's
-        /// character set. So a second reading follows, if the bytes allow one.
+        /// The statement as its client meant it. A server writes some statements itself, in UTF-8, but still names the
+        /// client's character set. So a second reading follows, if the bytes allow one.
         let readings: [LoggedStatement]
         /// Whether the statement has ended with an error, after doing a part of its work.
         var hasFailed = false

@@ -4,7 +4,8 @@ internal import Dataflow
 // and `inet6`.
 
 extension RemoteColumn {
-    /// See ``ownType``. It is computed, because a capture of MySQL keeps a stored description until the table is altered.
+    /// See ``ownType``. It is computed, because a capture of MySQL keeps a stored description until the table is
+    /// altered.
     var mysqlOwnType: TypeModifier? {
         if declared.hasPrefix("enum(") {
             let texts: [String] =

@@ -121,7 +121,8 @@ final class StatementEffects {
         return false
     }
 
-    /// If another index keeps the source's key unique, rows may share a key between the drop of that index and its return.
+    /// If another index keeps the source's key unique, rows may share a key between the drop of that index and its
+    /// return.
     private func isKeyedByPrimaryKey(_ table: CapturedTable) throws(ConnectorError) -> Bool {
         let key: [String] = table.rows.fields.filter(\.isKey).map(\.remote.name)
         guard let remote: RemoteTable = table.remote, remote.keepsUnique(key) else { return true }

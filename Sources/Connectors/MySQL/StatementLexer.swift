@@ -46,8 +46,8 @@ struct ClientSettings {
     }
 }
 
-/// Cuts a statement into tokens as the server does. It works on the client's bytes, because a conversion to UTF-8 turns some
-/// characters of two bytes into backslashes.
+/// Cuts a statement into tokens as the server does. It works on the client's bytes, because a conversion to UTF-8 turns
+/// some characters of two bytes into backslashes.
 struct StatementLexer {
     /// Converts bytes of the named character set to UTF-8.
     typealias Converter = (_ bytes: [UInt8], _ charset: String) throws(ConnectorError) -> String

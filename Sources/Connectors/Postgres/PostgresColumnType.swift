@@ -4,8 +4,8 @@ internal import Dataflow
 /// Maps the type of a PostgreSQL column, as the catalogue gives it, to the Dataprism type that holds its values. The
 /// query has already followed domains and one level of array down to a plain type.
 struct PostgresColumnType {
-    /// The expressions whose values ``init(_:)`` takes. The query must have the columns `type`, `modifier`, `is_array` and
-    /// `attcollation`.
+    /// The expressions whose values ``init(_:)`` takes. The query must have the columns `type`, `modifier`, `is_array`
+    /// and `attcollation`.
     static let expressions: String = """
         format_type(type, NULL), modifier, is_array, (SELECT typname FROM pg_type WHERE oid = type),
         (SELECT (SELECT coalesce(json_agg(enumlabel ORDER BY enumsortorder), '[]') FROM pg_enum WHERE enumtypid = type)

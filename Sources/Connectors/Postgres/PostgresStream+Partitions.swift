@@ -84,7 +84,8 @@ extension PostgresStream {
         return found
     }
 
-    /// The transaction that wrote the first row that a partition has ever had, if it began after the one that attached it.
+    /// The transaction that wrote the first row that a partition has ever had, if it began after the one that attached
+    /// it.
     ///
     /// That row has the first place of the first page, until `VACUUM` frees the place, which also sets `relpages`.
     private func firstWriter(of id: String, named name: String, in table: RemoteTable) throws(ConnectorError) -> UInt32?

@@ -109,10 +109,11 @@ final class PostgresStream: ChangeStream {
 
     func checkServer() throws(ConnectorError) { needsNewSender = try changeOfFailover() != nil }
 
-    /// Mends a publication that an earlier release, or an earlier version of the server, has made. PostgreSQL 18 refuses
-    /// to update a table if its replica identity has a generated column that the publication leaves out.
+    /// Mends a publication that an earlier release, or an earlier version of the server, has made. PostgreSQL 18
+    /// refuses to update a table if its replica identity has a generated column that the publication leaves out.
     ///
-    /// The publication has the same changes as before, so no table needs a new copy. Its comment tells ``inclusion`` that.
+    /// The publication has the same changes as before, so no table needs a new copy. Its comment tells ``inclusion``
+    /// that.
     private func publishGeneratedColumns() throws(ConnectorError) {
         let version: String = "SELECT xmin FROM pg_publication WHERE pubname = '\(own)'"
         guard session.checksGeneratedColumns,

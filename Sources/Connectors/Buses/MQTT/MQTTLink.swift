@@ -6,8 +6,8 @@ internal import Glibc
 
 /// A connection to an MQTT broker. One thread uses it.
 ///
-/// libmosquitto makes the acknowledgement of a message as soon as it has read it. But if it is told that the program has
-/// threads, it only queues what it wants to send. So nothing reaches the broker before ``flush()``.
+/// libmosquitto makes the acknowledgement of a message as soon as it has read it. But if it is told that the program
+/// has threads, it only queues what it wants to send. So nothing reaches the broker before ``flush()``.
 final class MQTTLink {
     private(set) var handle: OpaquePointer?
     let isVersion5: Bool

@@ -2,7 +2,8 @@ internal import Dataflow
 internal import Glibc
 internal import Reading
 
-/// Turns a row as Debezium encodes it into the JSON object that a table reads. Fields without a column stay as they are.
+/// Turns a row as Debezium encodes it into the JSON object that a table reads. Fields without a column stay as they
+/// are.
 final class DebeziumRows {
     /// The row that was decoded last.
     private(set) var text: [UInt8] = []

@@ -28,8 +28,8 @@ protocol VersionedDecoder: MessageDecoder {
 
 /// Finds the columns that the fields of a schema belong to, by all versions of its subject in the registry.
 ///
-/// A column stands for the field that had the column's name when the source was created, or else at the nearest other time. That
-/// field keeps its column under any name: in Protobuf by its number, and in Avro by its aliases.
+/// A column stands for the field that had the column's name when the source was created, or else at the nearest other
+/// time. That field keeps its column under any name: in Protobuf by its number, and in Avro by its aliases.
 final class FieldNames {
     /// The versions of the subject, oldest first.
     private let versions: [(number: Int, decoder: any VersionedDecoder)]
@@ -63,14 +63,15 @@ final class FieldNames {
             } + DeclinedColumns(table).names.map { [$0] }
     }
 
-    /// Whether the table's messages are read with these names. A topic that is read in place must replay to the same rows, so one
-    /// that was created without a naming version keeps the names of each message's own schema.
+    /// Whether the table's messages are read with these names. A topic that is read in place must replay to the same
+    /// rows, so one that was created without a naming version keeps the names of each message's own schema.
     static func apply(to table: TableSchema) -> Bool {
         table.connector == "kafka" && ["avro", "protobuf"].contains(table.formatName)
             && (!table.isExternal || table.options[versionOption.name] != nil)
     }
 
-    /// For each field of the decoder's last message, the names that it gets in the row. It has several if several columns stand for it.
+    /// For each field of the decoder's last message, the names that it gets in the row. It has several if several
+    /// columns stand for it.
     func names(for decoder: any VersionedDecoder) -> [[String]] {
         let own: [SchemaField] = decoder.fields
         let history: [[SchemaField]] = versions.map { decoder.fields(in: $0.decoder) }

@@ -7,7 +7,8 @@ internal import Reading
 // schemas from a registry or from the table's options, turns messages into JSON, and derives columns and their changes
 // from the schemas.
 
-/// A format whose messages can be read only with their schema: the table's own, or the one that each names in a registry.
+/// A format whose messages can be read only with their schema: the table's own, or the one that each names in a
+/// registry.
 protocol SchemaFormat: DescribedFormat {
     var outbound: OutboundAccess { get }
     var language: SchemaText.Language { get }
@@ -260,7 +261,8 @@ final class SchemaReader: FetchingReader {
         }
     }
 
-    /// Empty if this user may not read the topic's subject, as when producers register their schemas under other subjects.
+    /// Empty if this user may not read the topic's subject, as when producers register their schemas under other
+    /// subjects.
     private func history(in registry: SchemaRegistry, ofKeys: Bool) async throws(ConnectorError) -> [SchemaVersion] {
         do {
             return try await registry.history(
