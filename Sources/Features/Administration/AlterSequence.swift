@@ -36,13 +36,14 @@ struct AlterSequence: CustomStatement {
                 throw .unsupported("changing the owner of a column's own sequence", at: name.location)
             }
             let statement: String = relation.sequenceStatement + (isOwned ? Relation.Kind.ownedMark : "")
-            // Only a new name brings a new statement.
+            // A relation's stored statement changes only with its name. So the sequence is renamed, and then renamed
+            // back.
             return .change(
                 [relation.id.rawValue, relation.name].map { .bind(relation.id, name: $0, statement: statement) },
                 tag: tag)
         }
         let first: Int64 = start ?? relation.columns[column].identity?.start ?? 1
-        // Like setval, it may run in a transaction, and no rollback takes it back.
+        // Like setval, RESTART may run in a transaction, and a rollback does not undo it.
         var action: Action = Action(
             name: tag, needs: [.change(relation.id, .update)], isReadOnly: true,
             body: { _ in StatementResult(.session(tag)) })

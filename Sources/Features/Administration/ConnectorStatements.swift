@@ -4,6 +4,9 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
+// The statements with which operators steer and inspect connectors: `ALTER SOURCE`, `SHOW OFFSETS`, `CHECK CONNECTOR`
+// and `SHOW CONNECTIONS`. A connector is the code that reads from, or writes to, an external system.
+
 /// The statement `ALTER SOURCE name PAUSE | RESUME | RESET`. It pauses a source, resumes a paused or stopped one, or
 /// lets a source read everything again.
 struct OrderSource: CustomStatement {
@@ -156,7 +159,8 @@ struct ShowOffsets: CustomStatement {
     }
 }
 
-/// Tries a connection, a source or a sink, or a source that these options would make.
+/// The statement `CHECK CONNECTOR`. It tests an existing connection, source or sink, or the source that the given
+/// options describe.
 struct CheckConnector: CustomStatement {
     static let form: String = "CHECK CONNECTOR [name] [WITH (option = '…', …)]"
     private let name: NameSyntax?
@@ -187,7 +191,7 @@ struct CheckConnector: CustomStatement {
             return check(.sink(sink), sink.connector, sink.options, needs: .steer(relation.id), of: relation, catalog)
         }
         guard let table: TableSchema = relation.schema.map(catalog.state.connected) else { return .nothing(notice: "") }
-        // It shows records.
+        // Checking a source shows some of its records, so only the source's owner may do it.
         return check(.source(table), table.connector, table.options, needs: .own(relation.id), of: relation, catalog)
     }
 
@@ -220,7 +224,8 @@ struct CheckConnector: CustomStatement {
         return .action(action)
     }
 
-    /// What would create the source that was tried.
+    /// Returns the `CREATE SOURCE` statement for the source that was checked, with the columns that the check has
+    /// found.
     private func statement(_ found: FoundColumns, _ subject: Probe.Subject) -> String {
         guard case .source(let table) = subject else { return "" }
         let all: [(String, String)] =

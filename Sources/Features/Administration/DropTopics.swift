@@ -3,6 +3,9 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
+// The statements that manage the log's topics: `DROP TOPIC`, `DROP UNREAD TOPICS` and `ADOPT TOPIC`. A topic holds a
+// table's records and can outlive the table, so it needs statements of its own.
+
 /// Deletes topics that no table reads.
 struct DropTopic: CustomStatement {
     static let form: String = "DROP TOPIC [IF EXISTS] name [, ...]"

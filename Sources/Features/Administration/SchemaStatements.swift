@@ -3,6 +3,9 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
+// Three small statements: `ALTER … SET SCHEMA` moves a relation, `SHOW CREATE` prints a relation's definition, and `SET
+// CONSTRAINTS` says when a transaction checks its keys.
+
 /// The statement `ALTER … SET SCHEMA`, which moves a relation into another schema. As with a rename, its rows, its
 /// readers and a table's topic stay.
 struct SetSchema: CustomStatement {
@@ -33,7 +36,8 @@ struct SetSchema: CustomStatement {
     }
 }
 
-/// A definition may tell what a view hides, so it is for the relation's owner and for operators.
+/// The statement `SHOW CREATE`, which prints a relation's definition. A definition may reveal what a view hides, so
+/// only the relation's owner and operators may see it.
 struct ShowCreate: CustomStatement {
     static let form: String = "SHOW CREATE [TABLE | VIEW | MATERIALIZED VIEW | SINK] name"
     private let kind: DefinitionKind?

@@ -3,6 +3,9 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
+// PostgreSQL's maintenance statements: `VACUUM`, `ANALYZE`, `CHECKPOINT` and `REFRESH MATERIALIZED VIEW`. Dataprism
+// needs almost none of that maintenance, but accepts the statements so that clients written for PostgreSQL work.
+
 /// The options and tables that follow `VACUUM` and `ANALYZE`. State is tidied as it changes, so there is nothing to
 /// vacuum, and both statements only refresh the planner's statistics.
 private struct Upkeep {
@@ -65,7 +68,7 @@ struct Analyse: CustomStatement {
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement { try upkeep.bind("ANALYZE", binder) }
 }
 
-/// Every write is durable before it is acknowledged, so there is nothing to do.
+/// The statement `CHECKPOINT`, which does nothing, because every write is durable before it is acknowledged.
 struct Checkpoint: CustomStatement {
     static let form: String = "CHECKPOINT"
 
@@ -76,7 +79,8 @@ struct Checkpoint: CustomStatement {
     }
 }
 
-/// A view is always kept up to date. So this only waits for one that is still being built.
+/// The statement `REFRESH MATERIALIZED VIEW`. A view is always kept up to date, so the statement only waits for a view
+/// that is still being built.
 struct RefreshView: CustomStatement {
     static let form: String = "REFRESH MATERIALIZED VIEW [CONCURRENTLY] name"
     private let name: NameSyntax

@@ -57,7 +57,7 @@ struct Verify: RowStatement {
         return .action(action)
     }
 
-    /// Tells a client with a connection how far it is.
+    /// Verifies one relation, and reports the progress to the client if the client has a connection.
     private func verify(_ view: Relation, _ context: Action.Context) async throws -> Verification {
         let watch: Task<Void, Never>? = context.connection?.tellProgress {
             await context.services.lastVerifications()[view.id]?.progress.map {

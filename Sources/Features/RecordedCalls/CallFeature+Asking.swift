@@ -5,8 +5,10 @@ internal import Log
 package import SQL
 package import Session
 
-/// A query that lacks the answer of a recorded function makes the call itself, and then runs again. This is meant for
-/// trying a function, one argument at a time.
+// Lets an ad hoc query use a recorded function, which is a call of a model or service whose answers are kept in the
+// log. A query that lacks an answer makes the call itself, and then runs again. This is meant for trying a function,
+// one argument at a time.
+
 extension CallFeature: FunctionCallingFeature {
     package func ask(
         for error: SessionError, _ asked: inout Set<[UInt8]>, among read: [RelationID], _ catalog: inout Catalog,
@@ -40,8 +42,9 @@ extension CallFeature: FunctionCallingFeature {
         }
     }
 
-    /// There are `concurrency` locks in the whole cluster, or one with a rate limit. Equal questions need the same one.
-    ///  What a view asks already is left to the driver.
+    /// Makes the call under a lock, and records the answer. The whole cluster has `concurrency` locks, or one if there
+    /// is a rate limit, and equal questions need the same lock. A question that a view already asks is left to the
+    /// driver.
     private func answer(
         _ question: Question, _ message: String, _ own: Recording, _ catalog: Catalog, _ session: isolated SQLSession
     ) async throws {

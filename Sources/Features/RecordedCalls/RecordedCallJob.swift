@@ -39,9 +39,9 @@ package actor RecordedCallJob {
     /// The questions that were answered since the last search for waiting rows began. That search may still report them
     /// as waiting.
     private var answered: Set<Question> = []
-    /// What the messages of the last look ask.
+    /// The questions that the last search found, by their messages, so that no message is parsed twice.
     private var parsed: [[UInt8]: Question] = [:]
-    /// When a look first had to leave questions out. nil if the last one saw all.
+    /// When a search first had to leave questions out, or nil if the last search saw all questions.
     private var overflow: Int64?
     /// Answers that the next append takes.
     private var unstored: [(Question, Recording.Outcome)] = []
@@ -58,7 +58,7 @@ package actor RecordedCallJob {
     private var pausedUntil: ContinuousClock.Instant = .now
     private var backoff: Backoff = Backoff(first: .milliseconds(250), most: .seconds(5))
 
-    /// What one look takes of each view.
+    /// The most questions that one search takes from each view.
     private static let questionsMax: Int = 10_000
     private static let bytesMax: Int = 32 << 20
     private static let outagesMax: Int = 5
@@ -85,7 +85,7 @@ package actor RecordedCallJob {
                     group.addTask { await self.work() }
                 }
                 await services.report(status, by: ObjectIdentifier(self))
-                // Looks take a small share of the time. With a long queue, few are needed.
+                // Searches may take only a small share of the time. While the queue is long, few searches are needed.
                 let isFull: Bool = queue.count > 4 * recording.concurrency * recording.batch
                 let end: ContinuousClock.Instant = .now + min((.now - began) * (isFull ? 50 : 3), .seconds(2))
                 let enough: Int = isFull ? queue.count / 4 : 0
@@ -233,7 +233,7 @@ package actor RecordedCallJob {
         }
     }
 
-    /// Returns whether it has found all.
+    /// Renews or deletes the answers from before `time`. Returns whether it has found all such answers.
     private func renew(before time: Int64) async throws -> Bool {
         let catalog: Catalog = await services.catalogForQueries()
         let own: Recording = recording
@@ -309,7 +309,7 @@ package actor RecordedCallJob {
             }
             outcomes = [.failure(error)]
         }
-        // Code meets an outage row by row.
+        // A function written as code reports an outage for each row, instead of for the whole batch.
         let away: [(question: Question, failure: CallFailure)] = zip(batch, outcomes).compactMap { question, outcome in
             if case .failure(let failure) = outcome, failure.kind == .outage { (question, failure) } else { nil }
         }
@@ -380,7 +380,7 @@ package actor RecordedCallJob {
             ?? Task {
                 defer { probe = nil }
                 do {
-                    // Without one, only many failures show it.
+                    // Without an argument that once got an answer, only a long run of failures shows an outage.
                     guard let good: Question = try await recording.goodQuestion(sessions) else {
                         return streak > 8 * Self.streakMax
                     }
@@ -431,7 +431,7 @@ package actor RecordedCallJob {
         }
     }
 
-    /// The answers are paid for, so it waits for a log that is away.
+    /// Appends the answers, and retries while the log is unavailable, because the calls have already been paid for.
     private func append(_ answers: [(Question, Recording.Outcome)]) async {
         while !Task.isCancelled {
             do throws(CoordinationError) {

@@ -6,7 +6,8 @@ internal import Reading
 internal import SQL
 internal import Session
 
-/// One version of a recorded function: its options, the client that calls it, and the table that stores its answers.
+/// One version of a recorded function, which is a call of a model or service whose answers are kept in the log. This
+/// type holds the function's options, makes its calls, and reads and writes the table of its answers.
 struct Recording: Sendable {
     typealias Outcome = Result<Datum, CallFailure>
 
@@ -89,7 +90,7 @@ struct Recording: Sendable {
             Delta(columns: columns(of: rows), count: rows.count), of: schema,
             written: deleting ? schema.primaryKey : Array(table.columns.indices), deletes: deleting)
         do throws(CoordinationError) {
-            // The log would take it, but the table would not.
+            // The log would accept a record of this size, but the table would refuse it.
             if let size: Int = records.lengths.map({ Int($0.value) }).max(), size > SourceDecoder.recordBytesMax {
                 throw CoordinationError(
                     .tooLarge, "it has \(size) bytes with its arguments; the limit is \(SourceDecoder.recordBytesMax)")

@@ -3,14 +3,17 @@ internal import Dataflow
 internal import SQL
 package import Session
 
+// Lets a statement such as `REPLAY` or `REPLAN`, or an amendment, rebuild relations by running a release. A release
+// builds new versions beside the running ones, and then switches to them.
+
 extension Action.Context {
     package var releaser: Releaser { Releaser(backend) }
 
-    /// Releases new versions that are computed from the log. Returns what becomes of other releases.
+    /// Releases new versions that are computed from the log. Returns notes on how that affects other releases.
     func rebuild(_ draft: ReleaseDraft) async throws(SessionError) -> [String] {
         let (own, notes): (Release?, [String]) = try await releaser.runWithNotes(draft)
         guard let own else { throw SessionError.changedMeanwhile("what it builds") }
-        // The client's next statement finds their versions again, unless they wait for something else.
+        // Wait until competing releases have their versions again, so that the client's next statement finds these.
         let watch: EventWatch = services.watch(of: .catalog)
         while case let catalog = await services.catalog().0,
             catalog.rivals(of: own).contains(where: {

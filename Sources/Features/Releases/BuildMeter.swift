@@ -14,7 +14,7 @@ struct BuildMeter {
     let facts: OperatorFacts
     /// For each topic: its records, and the seconds in which one thread reads them.
     private var topics: [String: (records: Int64, seconds: Double)] = [:]
-    /// What all operators take together, for one thread.
+    /// The seconds that all operators together take on one thread.
     private var work: Double = 0
     private var projection: BuildProjection = BuildProjection()
 
@@ -27,7 +27,7 @@ struct BuildMeter {
         let new: [GraphNode] = Self.graph(to: built.compactMap(\.new.relation.node), plan.after)
         let owners: Set<RelationID> = Set(new.map(\.owner) + built.compactMap(\.old?.id))
         facts = await services.operators(of: owners.filter { catalog[$0]?.isQueryable == true }.sorted())
-        // The old versions run too, because it is known what comes of them.
+        // The old versions run in the trial too. Their real size is known, so they calibrate the estimate.
         let graph: [GraphNode] = Self.graph(
             to: built.flatMap { [$0.new.relation.node, $0.old?.node] }.compactMap { $0 }, plan.after)
         var (tables, empty): ([OperatorID: (schema: TableSchema, like: RelationID)], Set<OperatorID>) = ([:], [])
@@ -124,7 +124,8 @@ struct BuildMeter {
         (line.seconds, line.bytes) = (own.seconds.map { ($0 + reading) / workers }, own.bytes)
     }
 
-    /// What its own operators take by the trial. nil if that does not tell.
+    /// Returns the seconds and bytes that the trial predicts for a version's own operators, or nil if it has no
+    /// figures.
     private func projected(_ version: ReleasePlan.Version, _ replaced: [OperatorStatistics]) -> (Double?, Int?)? {
         let own: [GraphNode] = version.new.graph.nodes.filter { !$0.inputs.isEmpty }
         guard var cost: BuildProjection.Cost = projection.cost(of: own.map(\.id)) else { return nil }
@@ -132,7 +133,7 @@ struct BuildMeter {
             let again: [GraphNode] = version.estimate.kept.filter { !version.estimate.fromState.contains($0.owner) }
             cost.seconds += projection.cost(of: again.map(\.id))?.seconds ?? 0
         }
-        // If both versions grow alike, the new one is projected as wrongly as the old one.
+        // If both versions grow alike, the projection errs by the same factor for both. So correct it by that factor.
         if let old: Relation = version.old, old.hasShards,
             let before = projection.cost(of: Set(replaced.map(\.id) + [old.node].compactMap { $0 })),
             before.bytes > before.bytesTried, cost.bytes > cost.bytesTried,
@@ -158,7 +159,7 @@ struct BuildMeter {
         )
     }
 
-    /// Empty if no table reads their topic yet.
+    /// Reads a sample of the topic with each schema. Returns no trials if no table reads that topic yet.
     private mutating func read(_ schemas: [TableSchema], _ most: Int64) async throws(SessionError) -> [TableTrial] {
         let topic: String = schemas[0].topic
         guard let table: Relation = reader(of: topic) else { return [] }

@@ -22,7 +22,7 @@ struct BuildProjection {
     ///   - entries: the true size of nodes that are running.
     ///   - empty: sources that have no records yet.
     init(_ trial: BuildTrial, _ graph: [GraphNode], entries: [OperatorID: Int], empty: Set<OperatorID>) {
-        // How many times the rows of the trial a node gives, and how many times the records it is behind.
+        // For each operator, the factors by which its real output and the real number of records exceed the trial's.
         var factors: [OperatorID: (rows: Double, records: Double)] = [:]
         for node in graph {
             let inputs: [(rows: Double, records: Double)] = node.inputs.compactMap { factors[$0] }
@@ -38,7 +38,7 @@ struct BuildProjection {
             var growth: Double = min(given, Self.growth(of: tried, times: max(given, records)))
             let known: Int? = entries[node.id].flatMap { $0 > 0 ? $0 : nil }
             if let known {
-                // Its rows came of records that are gone.
+                // Without entries in the trial, the operator's rows came from records that have been deleted.
                 guard tried.entries > 0 else { continue }
                 growth = Double(known) / Double(tried.entries)
             }
@@ -52,7 +52,7 @@ struct BuildProjection {
         }
     }
 
-    /// How many times as large a state gets with so many times the records.
+    /// Returns the factor by which an operator's state grows when it gets `scale` times the trial's records.
     ///
     /// The second half of the trial has added a share of what the first half had. Each further half is taken to add that
     /// share of the one before. That is exact for keys that are all new, and for those that come by chance from a fixed set.

@@ -2,8 +2,11 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
+// Checks expectations for a release's gate, which is the set of rules that can block the release. An expectation says
+// which rows are good, and a rule of the gate limits how many violations the new versions may have.
+
 extension Release.Rule {
-    /// What a gate's rule about expectations finds, in the versions that would serve after the switch.
+    /// Counts the violations in the versions that would serve after the switch. Returns a finding for each expectation.
     func violations(
         after release: Release, _ catalog: Catalog, _ session: SQLSession
     ) async throws(SessionError) -> [(text: String, holds: Bool)] {
@@ -12,7 +15,7 @@ extension Release.Rule {
         let own: [(name: String, Relation)] = release.members.compactMap { member in
             member.new?.id.flatMap { catalog[$0] }.map { (member.name, $0) }
         }
-        // Without a name, it is about those of the release and of its file.
+        // A rule that names no expectation covers those of the release and of the release's file.
         all =
             own
             + all.filter { name, other in

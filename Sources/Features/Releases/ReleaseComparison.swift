@@ -11,7 +11,7 @@ struct ReleaseComparison {
     private let catalog: Catalog
     private let session: SQLSession
 
-    /// The most parts in which a relation is compared that one query cannot hold.
+    /// The most parts into which a comparison is split when a relation is too large for one query.
     private static let partsMax: Int = 4_096
 
     init(_ release: Release, _ catalog: Catalog, _ backend: SessionBackend) {
@@ -115,7 +115,7 @@ struct ReleaseComparison {
         try await session.execute("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SAVEPOINT whole")
         let result: Result<Value, SessionError>
         do { result = .success(try await body()) } catch { result = .failure(error) }
-        // A task of its own, because this one may have been cancelled.
+        // The rollback gets a task of its own, because the present task may have been cancelled.
         _ = await Task { [session] in try await session.execute("ROLLBACK") }.result
         return try result.get()
     }
@@ -237,7 +237,7 @@ struct ReleaseComparison {
                     condition: $0.condition, shareOfDifferences: $0.share, shareOfRows: Double(Self.number($1)) / all)
             }
         }
-        // The best slice has all differences and no other row. Of equal ones, the shorter is the plainer.
+        // The best slice has all differences and no other row. Among equal slices, the shorter condition wins.
         func rank(_ slice: ReleaseDiff.Slice) -> (Double, Int) {
             (slice.shareOfRows - slice.shareOfDifferences, slice.condition.count)
         }

@@ -3,7 +3,8 @@ package import Log
 package import SQL
 internal import Session
 
-/// How the two versions of a release differ at one epoch. Values are given as their texts.
+/// The result of `DIFF RELEASE`: how the rows of a release's old and new versions differ at one epoch, and whether the
+/// release's rules hold. Values are given as their texts.
 package struct ReleaseDiff: Sendable, Codable {
     package struct Relation: Sendable, Codable {
         package var name: String
@@ -58,7 +59,7 @@ package struct ReleaseDiff: Sendable, Codable {
     package var relations: [Relation] = []
     package var rules: [Verdict] = []
     package var isBlocked: Bool = false
-    /// What a switch would do, or else a rollback. nil if neither is possible.
+    /// The effects of the release's next switch or rollback, or nil if neither is possible.
     package var effects: [ReleaseEffect]?
 
     package static let standardSamples: Int = 10
@@ -93,7 +94,7 @@ struct DifferenceTally {
         spreads = samples > 0 ? columns.map { _ in Spread() } : []
     }
 
-    /// `weight` is how many more of the row the new version has.
+    /// Adds a differing row. `weight` is the row's count in the new version minus its count in the old one.
     mutating func add(_ row: [Datum], weight: Int64) {
         if weight < 0 { found.onlyOld -= weight } else { found.onlyNew += weight }
         for place in spreads.indices { note(row[place], abs(weight), in: place) }
@@ -111,7 +112,7 @@ struct DifferenceTally {
         sample(old: weight < 0 ? row : other.row, new: weight < 0 ? other.row : row, abs(weight))
     }
 
-    /// No more rows have the last one's key.
+    /// Samples the last row as unpaired. Call this when no more rows with that row's key will come.
     mutating func finish() {
         guard let (row, weight) = held.take() else { return }
         sample(old: weight < 0 ? row : nil, new: weight < 0 ? nil : row, abs(weight))

@@ -13,11 +13,11 @@ package struct ReleaseForecast: Sendable, Codable {
         /// The raw value of a ``Release/Member/Change``.
         package var change: String
         package var formerName: String?
-        /// The other relations of the release that it reads.
+        /// The other relations of the release that this relation reads.
         package var reads: [String] = []
         package var oldStatement: String?
         package var newStatement: String?
-        /// Operators with state that it shares with the running version, and those that are built.
+        /// The number of operators with state that are shared with the running version, and of those that are built.
         package var operatorsKept: Int = 0
         package var operatorsBuilt: Int = 0
         package var bytesKept: Int = 0
@@ -41,7 +41,7 @@ package struct ReleaseForecast: Sendable, Codable {
     }
 
     package var relations: [Line] = []
-    /// Comments, indexes, schemas and connections.
+    /// Descriptions of the changes to comments, indexes, schemas and connections.
     package var others: [String] = []
     /// Relations that serve, and that the file does not have.
     package var leftAlone: [String] = []
@@ -62,7 +62,7 @@ extension Releaser {
     package func plan(_ given: ReleaseDraft, measuring: Bool = true) async throws(SessionError) -> ReleaseForecast {
         try await retrying { catalog, version async throws(SessionError) in
             do throws(SessionError) { return try await plan(given, catalog, measuring: measuring) } catch {
-                // A source may have followed its other side meanwhile.
+                // A source may have adopted a schema change of its external system meanwhile. Then plan again.
                 guard error.origin == .node(.relationUnknown), await backend.catalog().version != version else {
                     throw error
                 }

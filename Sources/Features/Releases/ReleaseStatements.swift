@@ -4,6 +4,10 @@ package import SQL
 package import Session
 internal import Synchronization
 
+// The SQL statements of releases, from `PLAN RELEASE` and `STAGE RELEASE` to `ROLLBACK RELEASE`, and their options. A
+// release builds new versions of relations beside the running ones, and then switches to them. Each statement here only
+// parses its arguments, calls ``Releaser``, and formats the result as rows.
+
 /// The options of a release's steps, as statements, routes and commands give them.
 package struct ReleaseOptions: Sendable {
     /// The name of the pipeline file.
@@ -35,7 +39,7 @@ package struct ReleaseOptions: Sendable {
 
     package init() {}
 
-    /// Returns what is wrong with the value.
+    /// Sets an option by its name. Returns an error message if the value is invalid, and otherwise nil.
     package mutating func set(_ name: String, to value: String) -> String? {
         let flags: [String: WritableKeyPath<ReleaseOptions, Bool>] = [
             "force": \.force, "replace": \.replace, "gate": \.gate, "wait": \.wait, "measure": \.measure,
@@ -93,7 +97,8 @@ package struct ReleaseOptions: Sendable {
     }
 }
 
-/// `VERB RELEASE ['statements' | number] [WITH (option = value, …)]`.
+/// The arguments that all release statements share: `VERB RELEASE ['statements'
+/// number] [WITH (option = value, …)]`.
 private struct ReleaseCall: Sendable {
     var text: String = ""
     var number: Int?
@@ -133,7 +138,7 @@ private struct ReleaseCall: Sendable {
                 return StatementResult(
                     .rows(rows, of: .show), notice: notes.isEmpty ? nil : notes.joined(separator: "; "))
             } catch var error as SessionError {
-                // Its place is one in the quoted text.
+                // The error's position refers to the quoted text, not to the statement. So report it as a line number.
                 if let position: Int = error.position.take() {
                     error.message =
                         "line \(text.unicodeScalars.prefix(position).count { $0 == "\n" } + 1): \(error.message)"

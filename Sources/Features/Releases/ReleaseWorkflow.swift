@@ -85,7 +85,8 @@ package struct ReleaseWorkflow: Workflow {
         return "\"\(gone.name)\" was " + (next.map { "changed again by release \($0.number)" } ?? "dropped meanwhile")
     }
 
-    /// The release of an amendment must drop its old versions first.
+    /// Whether a release's inactive version can be rebuilt now. An overlapping release of an amendment must drop its
+    /// old versions first.
     static func isDue(toRebuild release: Release, in catalog: Catalog) -> Bool {
         catalog.isSoonRebuilt(release) && !catalog.releases.kept.contains { $0.yields && $0.overlaps(release, catalog) }
     }

@@ -5,7 +5,10 @@ internal import Log
 internal import SQL
 internal import Session
 
-/// Releases of views that call recorded functions.
+// The part of a release that deals with recorded functions, which are calls of a model or service whose answers are
+// kept in the log. A new version of a view may need new calls. So a plan counts these calls, and a switch waits for
+// their answers.
+
 extension Releaser {
     /// Returns notes that say how many calls each recorded function would get if the plan were released.
     func callNotes(of plan: ReleasePlan) async -> [String] {
@@ -31,7 +34,8 @@ extension Releaser {
         }
     }
 
-    /// The new versions that may have to wait for answers. A rebuild asks what the old version did.
+    /// Returns the new versions that may have to wait for answers. A mere rebuild asks no new questions, so it has
+    /// none.
     func callers(in release: Release, _ catalog: Catalog) -> [Relation] {
         guard release.isOpen, !release.onlyRebuilds else { return [] }
         let new: Set<RelationID> = Set(release.members.compactMap(\.new?.id))
@@ -40,7 +44,8 @@ extension Releaser {
         }
     }
 
-    /// A sentence about a new version that lacks answers which the old one does not. nil if there is none.
+    /// Describes a new version that waits for answers for which the old version does not wait. Returns nil if none
+    /// does.
     func awaitedAnswers(of release: Release, _ catalog: Catalog) async throws(SessionError) -> String? {
         for view in catalog.relations(among: Set(callers(in: release, catalog).map(\.id))) {
             var query: String = "SELECT DISTINCT message FROM \(view.waitingRows)"
@@ -69,7 +74,7 @@ extension Releaser {
         return nil
     }
 
-    /// Which new versions lack rows because calls have failed.
+    /// Returns a note for each new version that lacks rows because calls have failed.
     func failureNotes(of release: Release) async -> [String] {
         let (catalog, new): (Catalog, Set<RelationID>) = (
             await backend.catalogForQueries(), Set(release.members.compactMap(\.new?.id))
@@ -91,7 +96,7 @@ extension Releaser {
         return notes
     }
 
-    /// Waits for them, and tells the client.
+    /// Waits until the new versions have their answers, and tells the client about the wait.
     func awaitAnswers(of number: Int) async throws(SessionError) {
         var due: ContinuousClock.Instant = .now + .seconds(2)
         while case let catalog = await backend.catalog().0, let release: Release = catalog.releases[number] {

@@ -3,9 +3,12 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
+// Checks a table's rows against the constraints that a release adds. The tables are locked from the check until the
+// change is made, so that no write in between can break a new constraint.
+
 extension Releaser {
-    /// Runs `change` unless a row breaks a constraint that these operations add. Those constraints' tables are locked until it
-    /// returns.
+    /// Runs `change` unless a row breaks a constraint that these operations add. The tables of those constraints stay
+    /// locked until `change` returns.
     func checkingRows(
         of release: Release, _ operations: [CatalogOperation], _ catalog: Catalog,
         _ change: () async throws(SessionError) -> Void
@@ -15,8 +18,8 @@ extension Releaser {
         try await locking([], checking: added) { _ async throws(SessionError) in try await change() }
     }
 
-    /// Runs `body` while the writers of these tables, and of those of the `added` constraints, wait. It gets the session that
-    /// has the locks.
+    /// Locks `tables` and the tables of the `added` constraints, checks the constraints, and runs `body` with the
+    /// session that holds the locks.
     ///
     /// - Parameter holder: a session that has some of the locks already. It gets the others too, and keeps them all.
     /// - Throws: if a row breaks one of the constraints.
@@ -39,7 +42,7 @@ extension Releaser {
         } catch {
             failure = error
         }
-        // A task of its own, because this one may have been cancelled.
+        // The rollback gets a task of its own, because the present task may have been cancelled.
         _ = await Task { try await session.execute("ROLLBACK") }.result
         if let failure { throw failure }
     }

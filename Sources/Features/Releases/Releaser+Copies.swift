@@ -4,8 +4,9 @@ package import Dataflow
 package import SQL
 package import Session
 
-/// Releases of tables that are copied from a database. The log may lack the values of a new
-/// column, so the release waits for them.
+// Makes a release wait for sources that copy a table from a database. The log lacks the rows of a new source, and may
+// lack the values of a new column. So the release switches only when the source has completed its copy.
+
 extension Releaser {
     /// The tables that the release adds, or to which it adds columns.
     func copiedTables(of release: Release, _ catalog: Catalog) -> [RelationID] {
@@ -14,8 +15,8 @@ extension Releaser {
         }.map(\.id)
     }
 
-    /// The tables whose rows or columns the log still lacks. Without a gate, nobody waits for a paused one. One that is stopped
-    /// needs the switch to go on.
+    /// Returns the tables whose rows or columns the log still lacks. An automatic release does not wait for a paused
+    /// source. No release waits for a stopped source, because that source needs the switch in order to go on.
     func awaitedCopies(of release: Release, _ catalog: Catalog) async -> [Relation] {
         guard release.isOpen else { return [] }
         var awaited: Set<RelationID> = []
@@ -68,8 +69,8 @@ extension Releaser {
         }
     }
 
-    /// Whether a node that starts with this file need not wait for an open release. It waits for a copy, which may take
-    /// hours, and the file asks for nothing else.
+    /// Whether a node that starts with this file need not wait for an open release. That is so if the release waits for
+    /// a copy, which may take hours, and the file asks for nothing else.
     ///
     /// - Throws: if the file must wait, and the source does not go on.
     package func mayStart(_ file: ReleaseDraft, beside open: Release) async throws(SessionError) -> Bool {
@@ -81,7 +82,7 @@ extension Releaser {
         return false
     }
 
-    /// What a release that has just switched cannot show in its new columns.
+    /// Returns notes on the values that the new columns of a just switched release cannot show.
     func copyNotes(of release: Release) async -> [String] {
         let catalog: Catalog = await backend.catalog().0
         var notes: [String] = []

@@ -5,8 +5,10 @@ internal import Log
 internal import SQL
 internal import Session
 
-/// A statement that creates a dropped table again gets an empty one. A pipeline file's table reads all that its topic has, so the
-/// rows that a user has dropped would come back.
+// Keeps a release from bringing back the rows of a dropped table unnoticed. A statement that creates a dropped table
+// again gets an empty table. But a table in a pipeline file reads all records of its topic, including the dropped
+// table's. So such a release needs the user's consent.
+
 extension Releaser {
     /// The effects on the tables that a file adds over the records of dropped ones. `catalog` must have the new versions.
     func returningRows(of release: Release, _ catalog: Catalog) async throws(SessionError) -> [ReleaseEffect] {

@@ -5,6 +5,10 @@ internal import SQL
 internal import Session
 internal import Synchronization
 
+// Works out the effects of a release's switch or rollback, so that the user sees them first and can accept the harmful
+// ones. This file adds the effects on rights: the grants and policies that change, and the data that existing grants
+// would newly expose.
+
 /// One step of a release, as one change of the control log together with all its effects. Every command shows the user
 /// this value, and carries out nothing else.
 struct ReleaseStep: Sendable {
@@ -14,7 +18,7 @@ struct ReleaseStep: Sendable {
 }
 
 extension Releaser {
-    /// Adds the rights to a switch or a rollback, and judges it.
+    /// Adds the changes of rights to a switch or a rollback, and decides which of its effects need consent.
     ///
     /// - Parameter written: the statements about rights, if they come from the client's text.
     func step(_ exchange: ReleaseExchange, written: [ParsedStatement]? = nil) async throws(SessionError) -> ReleaseStep
@@ -94,7 +98,7 @@ extension Releaser {
         }
     }
 
-    /// What one statement about rights does, if the client may run it.
+    /// Returns the operations that one statement about rights would make. Throws unless the client may run it.
     func operations(of text: String, _ catalog: Catalog, _ access: Access, _ rights: Rights?)
         async throws(SessionError) -> [AccessOperation]
     {
@@ -126,7 +130,8 @@ extension Releaser {
         return operations
     }
 
-    /// A grant also opens what a new version shows besides: more rows, other values and, on a whole relation, new columns.
+    /// Returns the effects by which existing grants expose more through the new versions: more rows, other values and,
+    /// for a grant on a whole relation, new columns.
     private static func shownColumns(_ exchange: ReleaseExchange, _ kept: Set<RightsFact>, _ rights: Rights?)
         async throws(SessionError) -> [ReleaseEffect]
     {

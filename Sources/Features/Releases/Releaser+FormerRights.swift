@@ -3,6 +3,9 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
+// Revokes the rights that a pipeline file no longer states. If a user deletes a `GRANT` or a `CREATE POLICY` from the
+// file, the file's next release takes that right back.
+
 extension Releaser {
     /// Takes back the grants, memberships and policies that the file's last release has stated, and this one does not.
     /// Roles stay, and so does row security. These operations must come before those of the file's own statements.
@@ -28,7 +31,7 @@ extension Releaser {
         return operations.isEmpty ? [] : operations + [.cascade]
     }
 
-    /// What these statements give. A statement gives nothing if what it names is gone.
+    /// Returns the rights that these statements give. A statement gives nothing if an object that it names is gone.
     private func stated(by texts: [String], _ catalog: Catalog, _ access: Access, _ rights: Rights?)
         async throws(SessionError) -> Set<StatedRight>
     {

@@ -4,10 +4,11 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-/// The effects that only the rows show: rows that a table would lose, and values that a rollback would change.
-///
-/// A row is lost if the next version does not show its record. Where that version is built, the two are compared. A plan and a
-/// transaction have built nothing, so they read the table's records as the next version would.
+// Finds the harm that a release would do to a table's data: rows that the table would lose, and values that a rollback
+// would change. Only the rows themselves show such harm, and it needs the user's consent.
+// A row is lost if the next version does not show its record. If that version is built, the two versions are compared.
+// A plan and a transaction have built nothing, so they read the table's records as the next version would.
+
 extension Releaser {
     /// The effects of the next switch or rollback of a release whose versions are built, with their verdicts.
     func effects(onRowsOf release: Release) async throws(SessionError) -> [ReleaseEffect] {
@@ -111,7 +112,7 @@ extension Releaser {
     private func lostRows(comparing change: TableChange) async throws(SessionError) -> Int64 {
         let serving: String = SQLText.typed(change.serving)
         let next: String = SQLText.typed(change.next)
-        // Mostly both have the same records, and to see that takes no memory.
+        // Usually both versions have the same records, and these sums show that without using memory.
         let sums: [String] = [serving, next].map { "SELECT count(*), sum(_offset), sum(_partition) FROM \($0)" }
         guard try await rows(of: sums.joined(separator: " UNION ")).count > 1 else { return 0 }
         var tests: [String] = ["n._offset = o._offset"]
@@ -215,7 +216,7 @@ extension Releaser {
 
     // MARK: Reading
 
-    // These read with the node's rights, so that no policy hides a row from a count.
+    // These methods read with the node's rights, so that no policy hides a row from a count.
 
     func isStored(_ table: TableSchema) -> Bool {
         do { return try services.connectors.plan(of: table).origin.isStored } catch { return false }

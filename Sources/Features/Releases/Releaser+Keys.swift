@@ -5,11 +5,11 @@ internal import Log
 internal import SQL
 internal import Session
 
-/// Changes of a table's primary key.
-///
-/// The next version reads all records again under its own key. A deletion names only the key under which it was written, and a
-/// replaced row may differ from its successor in the new key. Both rows would come back. So the next version then begins with
-/// copies of the present rows: see ``startingFromRows(_:plannedAs:)``.
+// Checks that a release may change a table's primary key.
+// The next version reads all records again under its own key. But a deletion names only the key under which it was
+// written, and a replaced row may differ from its successor in the new key. Both rows would come back. In that case the
+// next version begins with copies of the present rows, which Releaser+RowCopies.swift makes.
+
 extension Releaser {
     /// Refuses a change of the key that the present rows do not fit, or that would bring rows back. No consent allows either.
     func checkKey(of change: TableChange) async throws(SessionError) {
@@ -43,7 +43,8 @@ extension Releaser {
             hint: "Run ALTER SOURCE \(SQLText.typed(change.serving)) PAUSE first, and RESUME it afterwards.")
     }
 
-    /// Copies have other places and times than their rows, and leave no former versions. nil unless a view needs those.
+    /// Returns an error if a view would be harmed by copying the rows, and otherwise nil. Copies have other offsets and
+    /// append times than their originals, and come without the rows' former versions.
     func refusal(toCopy change: TableChange, _ catalog: Catalog) async throws(SessionError) -> SessionError? {
         let ofPlaces: [RelationID]
         do throws(SQLError) {

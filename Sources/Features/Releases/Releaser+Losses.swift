@@ -4,8 +4,11 @@ internal import Log
 internal import SQL
 internal import Session
 
+// Counts the rows that a release would lose, such as by dropping a column or shortening a retention. The counts go into
+// the texts of the release's effects, so that the user knows how much is at stake before accepting a loss.
+
 extension Releaser {
-    /// The effects, with the numbers of rows that their losses take from each view and from each sink's target.
+    /// Returns the effects with the numbers of rows that each loss takes from each view and from each sink's target.
     ///
     /// - Parameter planned: the catalog with the new versions, if these are not built. The present rows are then the only bound
     ///   that is known.
@@ -49,8 +52,9 @@ extension Releaser {
 }
 
 extension Release {
-    /// A single statement's old versions are kept only briefly. If it accepts a loss or holds from now on, its old rows may be
-    /// impossible to compute again. The old versions then stay as long as those of a file.
+    /// Extends the time for which the old versions of a single statement are kept, which is normally brief. If the
+    /// statement accepts a loss or applies only from now on, its old rows may be impossible to compute again. The old
+    /// versions then stay as long as those of a file.
     mutating func keepLonger(ifAskedBy draft: ReleaseDraft) {
         guard isOfStatement, keep > 0 else { return }
         let isAccepted: Bool = draft.accepted.contains { id in
@@ -119,7 +123,8 @@ private struct LossCounter {
 
     private var isBuilt: Bool { planned == nil }
 
-    /// A transaction's release is called switched before it has any versions.
+    /// Whether the step is a rollback. The state alone does not tell, because a transaction's release is marked as
+    /// switched before it has any versions.
     private var isRollback: Bool { isBuilt && release.state == .switched }
 
     /// The version that serves now. nil if the step adds the relation.
@@ -130,7 +135,7 @@ private struct LossCounter {
 
     private func isDropped(_ member: Release.Member) -> Bool { (isRollback ? member.old : member.new) == nil }
 
-    /// Sentences for the effect with this id. nil if there is nothing to count.
+    /// Returns the sentences with the counts for the effect with this id, or nil if there is nothing to count.
     mutating func describe(_ id: String) async throws(SessionError) -> String? {
         let subject: String = id.subject
         func names(_ member: Release.Member) -> [String] { [member.old?.name, member.new?.name].compactMap { $0 } }
@@ -277,7 +282,8 @@ private struct LossCounter {
         }
     }
 
-    /// A retention deletes records. Only a table without a key has no other rows than those.
+    /// Describes the rows that a shorter retention would delete. A retention deletes records, and only a table without
+    /// a key loses rows with them.
     private func expiringRows(of table: Relation, _ member: Release.Member) async throws(SessionError) -> String? {
         let others: String =
             "Views and the targets of sinks keep their rows, but can then no longer be computed again from all records"

@@ -5,9 +5,13 @@ internal import Log
 package import SQL
 package import Session
 
-/// These methods turn a draft into its plan. None of them changes the catalog.
+// Turns a release's draft, which is the statements that the user wants, into its plan, which is the compiled new
+// versions. These methods complete the draft, compile it, and check the client's rights. None of them changes the
+// catalog.
+
 extension Releaser {
-    /// Asks the other sides for the tables of its families, and for the columns of the sources that name none.
+    /// Completes a draft. It asks the external systems for the tables that `CREATE SOURCES` covers, and for the columns
+    /// of the sources that name none.
     func completed(_ given: ReleaseDraft, _ catalog: Catalog) async throws(SessionError) -> ReleaseDraft {
         var draft: ReleaseDraft = given
         try await applyRoleSettings(to: &draft, catalog)
@@ -50,7 +54,8 @@ extension Releaser {
         var whole: Catalog = catalog.with(backend.sessions.system.objects)
         whole.refusal = nil
         let bytes: Int = draft.statements.reduce(0) { $0 + $1.text.utf8.count }
-        // A node must start, and finish what it has accepted, whatever queries hold.
+        // The node's own compilations have no budget, because a node must be able to start, and to finish what it has
+        // accepted, however much memory queries use.
         let budget: MemoryBudget? = backend.caller.client.identity == .node ? nil : services.memory
         do throws(SQLError) {
             return try await SQLCompiler.inBackground(bytes: bytes, budget: budget) {
@@ -64,7 +69,8 @@ extension Releaser {
         } catch { throw SessionError(error) }
     }
 
-    /// The plan, if the client may release it. Its prelude comes back with the owners of what it creates.
+    /// Compiles the draft, and throws unless the client may release it. The returned prelude creates the new schemas
+    /// and connections, with their owners set.
     func permitted(
         _ draft: ReleaseDraft, _ given: Catalog
     ) async throws(SessionError) -> (plan: ReleasePlan, prelude: [CatalogOperation]) {
@@ -103,7 +109,7 @@ extension Releaser {
         return (plan, prelude)
     }
 
-    /// The switch that a plan comes to. nil for a single statement.
+    /// Returns the switch that the plan would lead to, with its effects, or nil if the draft is a single statement.
     func step(of plan: ReleasePlan, _ draft: ReleaseDraft) async throws(SessionError) -> ReleaseStep? {
         guard draft.terms != nil else { return nil }
         let exchange: ReleaseExchange
@@ -115,7 +121,7 @@ extension Releaser {
         return step
     }
 
-    /// Staging and switch as one change, for a transaction. nil if nothing changes.
+    /// Returns the staging and the switch as one change of the catalog, for a transaction, or nil if nothing changes.
     package func atOnce(_ given: ReleaseDraft, _ catalog: Catalog) async throws(SessionError) -> [CatalogOperation]? {
         var draft: ReleaseDraft = try await completed(given, catalog)
         var plan: ReleasePlan = try await compile(draft, catalog)

@@ -3,8 +3,10 @@ internal import Coordination
 internal import Dataflow
 internal import SQL
 
-/// A new version of a table mostly keeps the verdicts and the values of old records. But if the senders have changed first, and
-/// the table only follows them, the purpose of the change is to read their newest records in the new way.
+// Decides when a table's new version must decode all its records again. Normally the new version keeps the old one's
+// values, and its decisions on which records are accepted. But if the senders changed their format first and the table
+// only follows, the purpose of the change is to read the records that they have already sent in the new way.
+
 extension Releaser {
     /// The versions that serve, of the tables whose next versions must judge all records again.
     func tablesToReadAgain(in plan: ReleasePlan) async -> Set<RelationID> {
@@ -17,7 +19,7 @@ extension Releaser {
         let found: [TableChange] = candidates.filter { change in
             guard let source: PipelineStatus.Source = sources[change.serving.name] else { return false }
             let unknown: [String] = (source.unknownFields ?? [:]).keys.map { $0.lowercased() }
-            // The sender of a push was told that its record is refused. Nobody can tell the other side of a source.
+            // A push's sender was told that its record is refused. A source's external system cannot be told.
             return change.newNames.contains { unknown.contains($0.lowercased()) }
                 || source.counters.malformed > 0 && !isPushed(change.servingSchema)
         }

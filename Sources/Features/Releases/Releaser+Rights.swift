@@ -4,9 +4,11 @@ internal import Log
 internal import SQL
 internal import Session
 
-/// What the steps of a release need after it was staged. Each is judged by the rights of its own moment.
+// Checks that a client may take the later steps of a staged release, such as the switch or a rollback. Rights can
+// change after the staging, so each step is judged by the rights that hold when it is taken.
+
 extension Releaser {
-    /// Whoever owns what a release changes may compare, discard or finish it.
+    /// Throws unless the client owns what the release changes. An owner may compare, discard or finish the release.
     func require(_ release: Release, _ catalog: Catalog) async throws(SessionError) {
         guard let rights: Rights = try await backend.caller.rights() else { return }
         try await backend.caller.require(
@@ -18,7 +20,8 @@ extension Releaser {
         return own.isEmpty && rights.user != release.staged.user ? [.right(.admin)] : own
     }
 
-    /// A switch or a rollback also needs what the statements of the versions that begin to serve would need now.
+    /// Throws unless the client may switch or roll back. Besides ownership, that needs the rights which creating the
+    /// versions that begin to serve would need now.
     func require(_ exchange: ReleaseExchange, of release: Release, toNew: Bool, _ catalog: Catalog)
         async throws(SessionError)
     {
@@ -84,7 +87,8 @@ extension Releaser {
         backend.caller.client.identity == .node && (release.staged.login ?? release.staged.user).contains(":")
     }
 
-    /// The driver switches with the rights of the user who has staged the release. nil if no rule holds.
+    /// Returns the rights with which a release is switched, or nil if nothing restricts them. The driver switches with
+    /// the rights of the user who has staged the release.
     func rights(toExchange release: Release) async throws(SessionError) -> Rights? {
         let user: String = release.staged.user
         guard backend.caller.client.identity == .node, user != Access.admin else {

@@ -3,11 +3,14 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
+// Applies the settings that `ALTER ROLE … SET` has stored, such as the search path and the time zone, to the statements
+// of a pipeline file that the role releases.
+
 extension Releaser {
     /// Lets the statements of a pipeline's text use the settings that are stored for the client's role.
     ///
-    /// Whoever releases a file next must not move or rebuild its relations by that alone. So `public` comes before the role's
-    /// search path, and only new relations get the role's time zone and date style.
+    /// A release by a user with other settings must not move or rebuild the file's relations for that reason alone. So
+    /// `public` comes before the role's search path, and only new relations get the role's time zone and date style.
     func applyRoleSettings(to draft: inout ReleaseDraft, _ catalog: Catalog) async throws(SessionError) {
         guard draft.terms != nil, let (schemas, style) = try await backend.readingOfRole() else { return }
         for (index, created) in draft.created.enumerated()

@@ -6,14 +6,14 @@ internal import Reading
 internal import SQL
 internal import Session
 
-/// Lets a version with another primary key begin with the rows that its table has.
-///
-/// While the table's writers wait, its rows are appended to its topic as ``Replacement`` records, which count for no version yet.
-/// The next version gets an amendment that admits these, and that makes all earlier records void. So it is still a function of
-/// the log, and a copy that is cut short changes nothing.
-///
-/// The version that is inactive reads later records under its own key, and may come to differ. So a switch or a rollback compares
-/// the two versions while the writers wait. If they differ, it copies the rows, and builds the side that is inactive again.
+// Changes a table's primary key by copying its present rows, because reading the old records under the new key could
+// bring deleted or replaced rows back.
+// While the table's writers wait, the rows are appended to its topic as `Replacement` records, which count for no
+// version yet. The next version gets an amendment that admits these copies and makes all earlier records void. So that
+// version is still a function of the log, and a copy that is cut short changes nothing.
+// The inactive version reads later records under its own key, and may come to differ. So a switch or a rollback
+// compares the two versions while the writers wait. If they differ, it copies the rows and rebuilds the inactive one.
+
 extension Releaser {
     /// Returns the changes that give their table another key, and whose new version can begin with copies of the
     /// present rows.
@@ -217,7 +217,8 @@ extension Releaser {
         return (serving, next)
     }
 
-    /// The next version refuses a copy that does not fit its other columns. That needs consent, like any lost row.
+    /// Throws if the next version has refused copies that do not fit its other columns, unless the user accepts that
+    /// loss.
     private func checkCopies(of release: Release, names: [String], _ catalog: Catalog) async throws(SessionError) {
         var effects: [ReleaseEffect] = []
         for change in TableChange.all(of: release, in: catalog) where names.contains(change.name) {
@@ -257,7 +258,8 @@ extension Releaser {
         try await wait(for: release.number, withCopies: false, withFormer: true)
     }
 
-    /// A copy has only the columns that serve, and views that are built again have only the records that are left.
+    /// Throws if the former version cannot be rebuilt from copies. A copy has only the columns of the serving version,
+    /// and rebuilt views have only the records that are left.
     private static func checkRollback(of release: Release, copying changes: [TableChange], _ catalog: Catalog)
         throws(SessionError)
     {

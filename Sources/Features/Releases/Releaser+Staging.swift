@@ -5,7 +5,9 @@ internal import Log
 internal import SQL
 internal import Session
 
-/// The change that begins a release.
+// Staging, the first step of a release. It checks a draft, and makes the change of the catalog that starts building the
+// new versions beside the running ones. A draft that only adds relations is applied directly.
+
 extension Releaser {
     /// Begins to build the new versions. Returns no release if the draft changes nothing.
     ///
@@ -33,7 +35,7 @@ extension Releaser {
                 draft.addsAtOnce = false
                 draft = try await comparedWithOtherSides(draft, catalog)
             }
-            // Its client has lost the connection, and asks again.
+            // The same release may be open already, because a client that has lost its connection asks again.
             if let same: Release = catalog.releases.open.last(where: {
                 $0.digest == draft.digest && $0.staged.user == user && $0.isAutomatic == isAutomatic
                     && $0.isOf(draft) && $0.agrees(with: draft)
@@ -64,7 +66,7 @@ extension Releaser {
                     step?.effects ?? Self.lostHistory(of: plan, draft) + catalog.endedUndos(by: plan.release)
                 try await requireConsent(to: known + returning, of: plan.release, planned: plan.after)
             } else if plan.versions.contains(where: { $0.new.looksUpDeletedVersions(in: plan.after) }) {
-                // It cannot be staged, so no switch would come to offer the other ways.
+                // Such a version cannot be staged, so the choices that its switch would offer must be offered now.
                 try await requireConsent(to: Self.lostHistory(of: plan, draft), of: plan.release, planned: plan.after)
             }
             for change in TableChange.all(of: plan) {
@@ -117,7 +119,7 @@ extension Releaser {
         draft.acceptsLoss ? [] : plan.release.lostHistory(in: plan.after)
     }
 
-    /// A release that must end before this plan is staged.
+    /// Returns a release that must end before this plan is staged, if there is one.
     private func replaced(by plan: ReleasePlan, replacing: Bool, _ catalog: Catalog) -> Release? {
         let new: Release = plan.release
         return catalog.releases.kept.last { other in
@@ -162,7 +164,7 @@ extension Releaser {
     {
         var steps: [[CatalogOperation]] = [prelude]
         for (place, own) in plan.versions.enumerated() {
-            // They wait together, or return at once together.
+            // Neighbouring relations are created in one change if all of them wait for their rows, or none does.
             if place == 0 || own.new.isBackground != plan.versions[place - 1].new.isBackground { steps.append([]) }
             steps[steps.count - 1].append(.create(own.new))
         }
@@ -198,7 +200,7 @@ extension Releaser {
             }
             release.file?.spentIDs = spent.isEmpty ? nil : spent
         }
-        // With terms, no older node takes it without its rights.
+        // The terms keep a node of an older version from applying the release without its changes of rights.
         release.terms = access.isEmpty && plan.release.isOfStatement ? nil : Release.Terms()
         try await change([.release(release)], access: access, of: plan.release, after: version)
     }
@@ -221,7 +223,7 @@ extension Releaser {
 }
 
 extension Release {
-    /// Whether both have the same rights, and say the same of renames.
+    /// Whether the release and the draft state the same rights and findings, and accept the same effects.
     fileprivate func agrees(with draft: ReleaseDraft) -> Bool {
         guard let own: Terms = terms, let other: Terms = draft.terms else { return true }
         return own.rights == other.rights && own.hasAllRights == other.hasAllRights
@@ -248,7 +250,7 @@ extension Deployment {
 }
 
 extension ReleaseDraft {
-    /// Checks that the versions for which it was bound still serve.
+    /// Throws unless the versions for which the draft was bound still serve.
     func checkVersions(in catalog: Catalog) throws(SessionError) {
         let ids: [RelationID] = statements.compactMap(\.replaces) + rebuilt.sorted()
         guard let id: RelationID = ids.first(where: { catalog.entry($0) == nil }) else {

@@ -5,7 +5,9 @@ internal import Log
 internal import SQL
 internal import Session
 
-/// Finds the point of the log from which the views of a release hold, if their user has chosen `from-now`.
+// Fixes the point in the log at which a view changes "from now on". Such a view keeps its rows, and applies its new
+// definition only to later records. The point is that of a snapshot, from which the new version takes its state.
+
 extension Releaser {
     /// A point, and the snapshot that has the former versions at that point.
     struct FixedStart {
@@ -22,7 +24,7 @@ extension Releaser {
         return start.snapshot.map { epoch in snapshots.contains { $0.epoch == epoch } } ?? true
     }
 
-    /// All records that are acknowledged now lie before the point.
+    /// Chooses the point. All records that have been acknowledged by now lie before it.
     func fixStart(for plan: ReleasePlan) async throws(SessionError) -> FixedStart {
         guard await services.keepsHistory else {
             throw SessionError.refusal("a view can change from now on only when all nodes are upgraded")

@@ -4,6 +4,9 @@ internal import Log
 package import SQL
 package import Session
 
+// The steps of a release that users ask for: stage, apply, diff, switch, roll back, discard and finish, and the list of
+// releases. The types at the top are the results of these steps.
+
 /// A release as lists show it. Times are microseconds since 1970.
 package struct ReleaseLine: Sendable, Codable {
     package var number: Int
@@ -44,7 +47,7 @@ package struct ReleaseLine: Sendable, Codable {
     }
 }
 
-/// What came of a step.
+/// The result of a step of a release, as the client gets it.
 package struct ReleaseOutcome: Sendable, Codable {
     /// The release's state, or `unchanged` or `finished`.
     package var result: String
@@ -61,7 +64,7 @@ package struct ReleaseOutcome: Sendable, Codable {
     package var isBlocked: Bool { result == Release.State.blocked.rawValue }
 }
 
-/// The steps as users take them. `number` names the release that they mean; without it, it must be clear which fits.
+/// In these steps, `number` names the release. If it is nil, it must be clear which release fits.
 extension Releaser {
     private static func unchanged(_ notes: [String]) -> ReleaseOutcome {
         ReleaseOutcome(result: "unchanged", message: "nothing changes", notes: notes)
@@ -117,7 +120,8 @@ extension Releaser {
         return line
     }
 
-    /// The release with a version that is inactive, if the client may take its steps.
+    /// Finds the release that a step refers to, which must still have an inactive version. Throws if there is none, or
+    /// if the client may not take its steps.
     private func kept(
         _ number: Int?, lack: String, where fits: (Release) -> Bool
     ) async throws(SessionError) -> (Release, Catalog) {
@@ -158,8 +162,9 @@ extension Releaser {
         return (release, catalog)
     }
 
-    /// An open release comes first, and the client's own before those of others. Of the rest, only the one counts that has
-    /// changed names last. So a step that is sent twice never reaches an older release.
+    /// Chooses the release for a step that names none. An open release comes first, and the client's own before those
+    /// of others. Of the rest, only the release that was last switched or rolled back counts. So a step that is sent
+    /// twice never reaches an older release.
     private func meant(among all: [Release], where fits: (Release) -> Bool) async throws(SessionError) -> Release? {
         guard all.count > 1 else { return all.first { $0.isKept && fits($0) } }
         let user: String = try await backend.caller.act().user
@@ -282,8 +287,9 @@ extension Releaser {
         return outcome
     }
 
-    /// The version from before another event time refuses the later rows whose windows it has closed. If there are such rows,
-    /// this has that version built again from the log, so that it takes them. Returns false if it has not begun that.
+    /// Prepares the rollback of a change of the event time. The former version refuses later rows whose windows it has
+    /// closed. If there are such rows, this has that version rebuilt from the log, so that it takes them. Returns
+    /// whether a rebuild has begun.
     private func reopenWindows(of number: Int) async throws(SessionError) -> Bool {
         try await retrying { catalog, version async throws(SessionError) -> Bool? in
             guard let release: Release = catalog.releases[number], release.state == .switched, release.isKept,
@@ -299,7 +305,7 @@ extension Releaser {
         }
     }
 
-    /// The columns that a rollback brings back have no values in the records that were written without them.
+    /// Returns notes on the columns that a rollback brings back. Records that were written since the switch lack them.
     private static func notes(onReturningColumnsOf release: Release, _ catalog: Catalog) -> [String] {
         TableChange.all(of: release, in: catalog).compactMap { change in
             let present: [String: String] = change.next.columnNames(in: change.serving)

@@ -5,9 +5,11 @@ internal import Log
 internal import SQL
 internal import Session
 
-/// The changes that switch, roll back, block and end a release.
+// The changes of the catalog that switch, roll back, block and end a release. A switch gives the relations' names to
+// the new versions, and a rollback gives them back to the old ones. The code calls both an exchange.
+
 extension Releaser {
-    /// Lets the other version serve, which must have its rows. It asks no gate.
+    /// Lets the inactive version serve, once it has its rows. The rules of the release's gate are not checked here.
     ///
     /// - Parameter counted: the ends of its tables before the caller counted their lost rows. nil if it has not counted them.
     func exchange(_ number: Int, toNew: Bool, note: String? = nil, counted: Frontier? = nil) async throws(SessionError)
@@ -15,7 +17,7 @@ extension Releaser {
     {
         let release: Release = try await retrying { catalog, version async throws(SessionError) in
             let release: Release = try Self.release(number, in: catalog)
-            // Another has made the change.
+            // Another client, or the driver, has already made the change.
             guard (release.state == .switched) != toNew else { return release }
             // The old version of an amendment has given its state away.
             guard release.isKept, toNew || release.keep > 0 else {
@@ -61,7 +63,7 @@ extension Releaser {
         try await drop(catalog.makingWay(for: release), after: version)
     }
 
-    /// The exchange, if it is possible and allowed now.
+    /// Returns the exchange with its effects. Throws unless it is possible, allowed and consented to now.
     private func checked(_ release: Release, toNew: Bool, note: String?, _ catalog: Catalog) async throws(SessionError)
         -> ReleaseStep
     {

@@ -3,13 +3,15 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-/// A transaction's change of the catalog is final once it is in the control log, and its new views are built only afterwards.
-/// If the change also drops or replaces materialized views, a new view that cannot be built would leave neither. So COMMIT first
-/// stages the new views as a release of their own, waits for their rows, and discards that release.
-///
-/// The real build can still fail, above all over the transaction's own rows. So the former views stay as the previous versions
-/// of a release until the new ones run: see ``Catalog/keepingDroppedViews(of:by:)``.
+// Protects a transaction that drops or replaces materialized views from ending up with no views at all. Its change of
+// the catalog is final once it is in the control log, but its new views are built only afterwards, and may fail. So
+// COMMIT first stages the new views as a trial release, waits for their rows, and discards that release.
+// The real build can still fail, above all over the transaction's own rows. So the former views stay as the previous
+// versions of a release until the new ones run: see `Catalog.keepingDroppedViews(of:by:)`.
+
 extension Releaser {
+    /// Builds the transaction's new views as a trial, if the transaction takes views away.
+    ///
     /// - Throws: why a new view cannot be built. Nothing of the transaction has happened then.
     func tryViews(of operations: [CatalogOperation], after version: Int64) async throws(SessionError) {
         let catalog: Catalog = try await catalog(at: version)
@@ -32,7 +34,7 @@ extension Releaser {
             failure = error
             failure?.detail = "The transaction was rolled back, so the views that it drops or replaces are still there."
         }
-        // A task of its own, because this one may have been cancelled.
+        // The cleanup gets a task of its own, because the present task may have been cancelled.
         _ = await Task { [trial, failure] in
             guard await backend.catalog().0.releases[trial.number]?.staged == trial.staged else { return }
             try await end(trial.number, note: failure?.message ?? "the views can be built")
@@ -40,7 +42,8 @@ extension Releaser {
         if let failure { throw failure }
     }
 
-    /// Drops the views that a transaction has kept, if those that it has created run. Otherwise it says how to get them back.
+    /// Drops the former views that a transaction has kept, if the views that it has created run. Otherwise returns
+    /// notices that say how to get the former views back.
     func didCommit(creating created: Set<RelationID>) async -> [String] {
         var notices: [String] = []
         for release in await backend.catalog().0.releases.kept

@@ -5,14 +5,16 @@ internal import Log
 package import SQL
 package import Session
 
-/// A client waits while the driver builds and switches its release.
+// The client's side of a running release. The driver builds and switches the release, while these methods wait for it,
+// tell the client of the progress, and outlast a recovery of the cluster.
+
 extension Releaser {
     /// How long a step waits for a cluster that recovers.
     private static let recoveryLimit: Duration = .seconds(600)
 
-    /// How far the inactive versions are. nil if all have their rows.
+    /// Returns how far the build of the inactive versions has got, or nil if all have their rows.
     ///
-    /// - Throws: if one will get none.
+    /// - Throws: if a version will never get its rows.
     func progress(of release: Release) async throws(SessionError) -> Progress? {
         let catalog: Catalog = await backend.catalog().0
         var found: Progress? = release.isOutdated ? Progress(done: 0, total: 0) : nil
@@ -22,15 +24,15 @@ extension Releaser {
             } catch {
                 guard error.code == .notReady else { throw SessionError(error) }
             }
-            // Views that are built together tell the same.
+            // Views that are built together report the same progress, so the figures are not added up.
             let own: Progress = await services.buildProgress(of: id) ?? Progress(done: 0, total: 0)
             if own.total >= found?.total ?? 0 { found = own }
         }
         return found
     }
 
-    /// Waits until the new versions have their rows, and tells the client how far they are. `withFormer`: also old ones that
-    /// are built again.
+    /// Waits until the new versions have their rows, and tells the client how far they are. With `withFormer`, it also
+    /// waits for old versions that are being rebuilt.
     package func wait(for number: Int, withCopies: Bool = true, withFormer: Bool = false) async throws(SessionError) {
         if withCopies { try await awaitCopies(of: number) }
         var watch = BuildWatch([], services, backend.connection)
@@ -99,9 +101,9 @@ extension Releaser {
                     notes + (await copyNotes(of: release)) + (await sinkNotes(of: release) + failureNotes(of: release))
                 )
             } catch {
-                // What it has changed besides its relations stays, so it must go on.
+                // A cancelled release must go on if it has changed more than its relations, because those changes stay.
                 if Task.isCancelled ? draft.operations.isEmpty : error.isFinal {
-                    // A task of its own, because this one may have been cancelled.
+                    // The cleanup gets a task of its own, because the present task may have been cancelled.
                     _ = await Task { try await end(begun.number, ifOpen: true, note: error.message) }.result
                 }
                 guard !Task.isCancelled, !error.isFinal, case .node(let code) = error.origin, code != .diskFull else {
@@ -128,7 +130,7 @@ extension Releaser {
             of: release.members.compactMap { catalog[named: $0.name] }.filter { $0.kind == .sink }.map(\.id))
     }
 
-    /// Waits until a job that goes on by itself is over. One that waits for a copy may take hours, so that is refused.
+    /// Waits until a job that goes on by itself is over. Throws if the job waits for a copy, which may take hours.
     package func awaitEnd(of running: JobRecord) async throws(SessionError) {
         let watch: EventWatch = services.watch(of: .catalog)
         while case let catalog = await backend.catalog().0,

@@ -5,11 +5,12 @@ internal import Log
 internal import SQL
 internal import Session
 
-/// Switches tables that are being written to.
-///
-/// Counting a table's lost rows may take long, so writers go on meanwhile. Then they wait, and only the records that have come
-/// since the count are checked. They go on when all nodes know the next version, which judges their records from then on.
-/// Sources and other producers of Kafka cannot be made to wait, so their records wait in the log instead.
+// Switches a table to its next version while clients write to it, so that no write is lost without consent.
+// Counting the table's lost rows may take long, so writers go on meanwhile. Then they wait, and only the records that
+// have come since the count are checked. The writers continue when all nodes know the next version, which judges their
+// records from then on. Sources and other producers of Kafka cannot be made to wait, so their records wait in the log
+// instead.
+
 extension Releaser {
     /// How long the writers of a table wait for the other nodes to learn its next version.
     private static let spreadLimit: Duration = .seconds(60)
@@ -84,7 +85,7 @@ extension Releaser {
         return ends
     }
 
-    /// The changes across which no record may come unchecked. The other system keeps the records of an external table.
+    /// Returns the changes for which writers must wait: those that alter how a table in the log reads its records.
     private func written(_ changes: [TableChange]) -> [TableChange] {
         changes.filter { isStored($0.servingSchema) && $0.changesReading }
     }
@@ -178,8 +179,8 @@ extension Releaser {
 }
 
 extension TableChange {
-    /// Whether a record that is appended now tells by itself if the next version loses its row. Otherwise that depends on
-    /// earlier records, or the record is read by the former columns and then converted.
+    /// Whether a newly appended record alone tells if the next version loses its row. Otherwise that depends on earlier
+    /// records, or the record is read by the former columns and then converted.
     fileprivate var judgesRecordsSingly: Bool {
         !changesKey && !changesNewestBy && nextSchema.lineage?.schemaVersions.contains { $0.ends == nil } != true
             && zip(serving.key, next.key).allSatisfy { serving.columns[$0].type == next.columns[$1].type }

@@ -19,11 +19,11 @@ package struct Releaser: Sendable {
     let backend: SessionBackend
     /// The project in whose folder the client is. A step that names no release refers to this project's releases.
     package var project: String?
-    /// What the client agrees to with this step, besides what the release has.
+    /// The ids of the effects that the client accepts with this step, besides those stored in the release.
     var accepted: [String] = []
     /// The effects that the settings of a project accept. See ``Release/File/spentIDs``.
     var acceptedOnce: [String] = []
-    /// Whether the gate's rules do not count. That accepts no effect.
+    /// Whether the gate's rules are ignored. Harmful effects still need consent.
     var isForced: Bool = false
     var services: ReleaseServices { backend.sessions.services }
 
@@ -65,7 +65,7 @@ package struct Releaser: Sendable {
         do throws(CoordinationError) { try await services.readControlLog() } catch { throw SessionError(error) }
     }
 
-    /// Returns once this node has the change.
+    /// Makes a change of the catalog, and returns once this node has applied it.
     func change(
         _ operations: [CatalogOperation], access: [AccessOperation] = [], of release: Release? = nil,
         after version: Int64
@@ -93,6 +93,8 @@ package struct Releaser: Sendable {
         }
     }
 
+    /// Returns the release with this number.
+    ///
     /// - Throws: why it was discarded.
     static func release(_ number: Int, in catalog: Catalog) throws(SessionError) -> Release {
         let release: Release? = catalog.releases[number]

@@ -31,7 +31,7 @@ struct Replan: CustomStatement {
         var action = Action(name: "REPLAN", needs: [named.map { .steer($0.id) } ?? .right(.operate)], isReadOnly: false)
         { context in
             var rows: [[Datum]] = []
-            // One after the other, so that only one view needs its memory twice.
+            // Views are planned one after the other, so that only one view needs its memory twice.
             for view in await context.services.catalog().0.ordered
             where Self.hasPlan(view) && view.name == named?.name ?? view.name {
                 let outcome: String

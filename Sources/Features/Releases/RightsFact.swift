@@ -38,7 +38,8 @@ enum RightsFact: Hashable {
         }
     }
 
-    /// What makes it true, or false. nil for the end of a role, which users may have joined, and for that of its NOSQL.
+    /// Returns the statement that makes the fact true, or false. No statement ends a role, which users may have joined,
+    /// or its NOSQL, so the result is nil for these.
     func statement(holds: Bool, _ catalog: Catalog) -> String? {
         let name: String = relation.flatMap { catalog[$0] }.map { SQLText.typed($0) } ?? ""
         func granting(_ what: String, _ role: String) -> String {
@@ -63,7 +64,9 @@ enum RightsFact: Hashable {
         }
     }
 
-    /// `former` are the facts before the change. A new role has no members, and without row security all rows were open.
+    /// Returns the effect of making the fact true or false. The effect needs consent if it opens data to somebody.
+    /// `former` are the facts before the change: a new role has no members, and without row security all rows were
+    /// open.
     func effect(holds: Bool, after former: Set<RightsFact>, _ catalog: Catalog) -> ReleaseEffect? {
         let name: String? = relation.map(catalog.name)
         let verb: String = holds ? "grant" : "revoke"

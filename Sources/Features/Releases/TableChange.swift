@@ -1,7 +1,8 @@
 internal import Dataflow
 internal import SQL
 
-/// A table that is about to get another version over the same records, by a switch, a rollback or a COMMIT.
+/// The present and the next version of a table that a switch, a rollback or a COMMIT is about to change. Both read the
+/// same records. The checks for lost rows and changed keys use this pair to tell how the versions differ.
 struct TableChange {
     /// The name that users know the table by.
     let name: String

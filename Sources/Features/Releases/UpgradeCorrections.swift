@@ -23,7 +23,7 @@ struct UpgradeCorrections: Job {
         let (catalog, version): (Catalog, Int64) = await releaser.services.catalog()
         let outdated: [OutdatedRelation] = catalog.state.outdated.filter { $0.relation.inactive == nil }
         let began: ContinuousClock.Instant = .now
-        // Marks come before any long work, so that right rows are not called stale while others are computed.
+        // Reviews are stored before any long work, so that correct rows are not shown as stale in the meantime.
         var reviews: [CatalogOperation] = catalog.state.relations(with: .unreviewed)
             .filter { catalog.state.faults(of: $0).isEmpty }.map { .review($0.id, .passed) }
         for own in outdated {
@@ -124,7 +124,8 @@ extension Releaser {
         )
     }
 
-    /// false also if this release cannot compile the relation. The correction itself then says why.
+    /// Whether the relation's stored plan is already correct. The result is also false if this version of Dataprism
+    /// cannot compile the relation. The correction itself then says why.
     fileprivate func isRight(_ outdated: OutdatedRelation, _ catalog: Catalog) async -> Bool {
         let whole: Catalog = catalog.with(backend.sessions.system.objects)
         let connectors: [ConnectorDescription] = services.connectors.descriptions
@@ -135,7 +136,7 @@ extension Releaser {
         } catch { return false }
     }
 
-    /// Does nothing if the relation was dropped or replaced meanwhile.
+    /// Stores a relation's review. Does nothing if the relation was dropped or replaced meanwhile.
     func store(_ review: FaultReview, of id: RelationID) async throws(SessionError) {
         _ = try await retrying { catalog, version async throws(SessionError) -> Bool? in
             if catalog[id] != nil { try await change([.review(id, review)], after: version) }

@@ -3,6 +3,9 @@ package import Dataflow
 package import SQL
 internal import Session
 
+// Prints the stored grants and row policies as the SQL statements that would create them again. The node uses these to
+// describe its deployed relations together with their rights.
+
 extension Access {
     /// For each relation, the statements that give it its policies and then its grants. All grants become the owner's.
     package func statements(_ catalog: Catalog) -> [RelationID: [String]] {

@@ -3,21 +3,22 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-/// Says which rights the objects give that a role creates from now on.
+/// The statement `ALTER DEFAULT PRIVILEGES`, which sets the rights that others get on the objects that a role creates
+/// from now on.
 struct AlterDefaultPrivileges: RightsStatement {
     static let form: String =
         "ALTER DEFAULT PRIVILEGES [FOR ROLE role, …] [IN SCHEMA name, …] {GRANT | REVOKE [GRANT OPTION FOR]} {right, … | ALL}"
         + " ON {TABLES | SEQUENCES | FUNCTIONS | TYPES | SCHEMAS | CONNECTIONS} {TO | FROM} role, … [WITH GRANT OPTION]"
     private static let tag: String = "ALTER DEFAULT PRIVILEGES"
 
-    /// Empty for the role that owns what the client creates.
+    /// The roles after FOR ROLE. An empty list stands for the role that owns what the client creates.
     private var owners: [RoleName] = []
     private var schemas: [String] = []
     private let isGranted: Bool
     private let privileges: [DefaultGrant.Privilege]
     private let kind: DefaultGrant.Kind
     private let grantees: [RoleName]
-    /// WITH GRANT OPTION, or GRANT OPTION FOR.
+    /// Whether the statement has WITH GRANT OPTION, or GRANT OPTION FOR.
     private let namesOption: Bool
 
     init(_ parser: inout StatementParser) throws(Failure) {
@@ -70,7 +71,7 @@ struct AlterDefaultPrivileges: RightsStatement {
     private static func privileges(_ words: [String]?, on kind: DefaultGrant.Kind, at location: Int) throws(Failure)
         -> [DefaultGrant.Privilege]
     {
-        // As in GRANT, the past is only opened to those who are named for it.
+        // As in GRANT, ALL does not include HISTORY. That right must be named.
         guard let words else { return kind.privileges.filter { $0 != .history } }
         return try words.map { word throws(Failure) in
             if let found: DefaultGrant.Privilege = kind.privileges.first(where: { $0.rawValue == word }) {
@@ -123,7 +124,7 @@ struct AlterDefaultPrivileges: RightsStatement {
         }
     }
 
-    /// What a REVOKE has not ended.
+    /// Returns a notice if the grantee keeps the right in spite of the REVOKE.
     private func remark(onRevoking grants: [DefaultGrant], _ context: Action.Context) -> String? {
         let left: Set<DefaultGrant> = context.services.lastPolicy?.access.defaults?.grants ?? []
         for var grant in grants {

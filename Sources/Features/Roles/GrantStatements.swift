@@ -3,6 +3,9 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
+// The statements `GRANT` and `REVOKE`, which give and take roles, and rights on relations, functions, schemas and
+// connections. Both have nearly the same grammar, so `Granting` parses and runs them.
+
 struct GrantStatement: RightsStatement {
     static let form: String = "GRANT \(Granting.form) TO role, … [WITH GRANT OPTION]"
     private let granting: Granting
@@ -28,7 +31,7 @@ private struct Granting: Sendable {
 
     private enum Subject {
         case roles([String])
-        /// The grants lack their object.
+        /// Rights on the named relations. The grants get their object when the statement is bound.
         case relations([Grant], [NameSyntax])
         case functions([FunctionName])
         /// All relations that these schemas have now.
@@ -42,7 +45,7 @@ private struct Granting: Sendable {
     private let isGranted: Bool
     private let subject: Subject
     private let grantees: [String]
-    /// WITH GRANT OPTION, or GRANT OPTION FOR.
+    /// Whether the statement has WITH GRANT OPTION, or GRANT OPTION FOR.
     private let namesOption: Bool
     private let cascades: Bool
 
@@ -89,7 +92,7 @@ private struct Granting: Sendable {
                 .invalidParameterValue, "there is no right \(other.uppercased()) on \(object)", at: location,
                 hint: "There is \(allowed.joined(separator: ", ").uppercased()).")
         }
-        // Only after USAGE, because tables may have these names.
+        // CONNECTION, SECRET and the like are keywords only after USAGE, because tables may have these names.
         if words == ["usage"], !parser.sees("SCHEMA") {
             if parser.take("CONNECTION") { return .connection(try parser.identifier()) }
             if parser.take("SECRET") {
@@ -136,7 +139,7 @@ private struct Granting: Sendable {
             throw Failure(
                 .invalidParameterValue, "there is no right \(item.word.uppercased()) on a column", at: location)
         }
-        // ALL means PostgreSQL's rights. The past is only opened to those who are named for it.
+        // ALL means PostgreSQL's rights. It does not include HISTORY, which must be named.
         var rights: [Grant] = words.contains("history") ? [Grant(.history)] : []
         for right in Right.ofRows {
             for (word, columns) in items where word == right.rawValue || word == "all" {
@@ -236,7 +239,7 @@ private struct Granting: Sendable {
         return result
     }
 
-    /// What a REVOKE has not ended.
+    /// Returns a notice if sinks pause because of the REVOKE, or if a grantee keeps the right in spite of it.
     private func remark(_ context: Action.Context, _ named: [Grant], _ before: Policy) -> String? {
         guard let policy: Policy = context.services.lastPolicy else { return nil }
         let catalog = Catalog(policy.catalog).limited(to: context.rights)

@@ -4,6 +4,9 @@ internal import Log
 internal import SQL
 internal import Session
 
+// The statements that manage ways to log in without a password: tokens, and identity providers, which vouch for users
+// from outside Dataprism.
+
 /// The statement `CREATE TOKEN`. The token's secret appears only in the statement's answer, and is never stored.
 struct CreateToken: CustomStatement {
     static let columns: [(name: String, type: DataType)] = [("id", .text), ("token", .text), ("expires", .timestamptz)]
@@ -50,7 +53,8 @@ struct CreateToken: CustomStatement {
                     "permission denied: your tokens come from your identity provider")
             }
             let (secret, now): (String, Int64) = (Token.make(), WallClock.microseconds)
-            // Otherwise a token could prolong itself for ever.
+            // Except for administrators, a new token expires with the client's log-in. Otherwise a token could prolong
+            // itself for ever.
             let expires: Int64 = min(
                 now + lifetime, context.allows(.right(.admin)) ? .max : context.rights?.expires ?? .max)
             let token: Token = Token(
@@ -78,7 +82,7 @@ struct DropToken: CustomStatement {
         .access("DROP TOKEN") { given in
             let context: Action.Context = given.withoutStoredRole
             await context.services.readAccessUpdates()
-            // Whoever finds a token can end it.
+            // Whoever knows a token's secret may drop the token.
             let isSecret: Bool = id.hasPrefix(Token.prefix)
             let tokens: [String: Token] = (try context.services.lastPolicy ?? context.policy).access.tokens
             let hash: String = Token.hash(of: id)
@@ -158,7 +162,7 @@ struct CreateIdentityProvider: CustomStatement {
     }
 }
 
-/// Gives an application another key. Its users keep their names.
+/// The statement `ALTER IDENTITY PROVIDER`, which gives a provider another signing key. Its users keep their names.
 struct AlterIdentityProvider: CustomStatement {
     static let form: String =
         "ALTER IDENTITY PROVIDER name SET ({secret = 'env:…' [, former_secret = 'env:…'] | public_key = '…'})"

@@ -3,6 +3,9 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
+// The statements of row-level security: `CREATE`, `ALTER` and `DROP POLICY`, and `ALTER TABLE … ENABLE ROW LEVEL
+// SECURITY`. As in PostgreSQL, a policy is a condition that limits which rows a role may read or write.
+
 struct CreatePolicy: CustomStatement {
     static let form: String = "CREATE POLICY name ON relation [AS RESTRICTIVE] [FOR command] \(PolicyClauses.form)"
     private var policy: RowPolicy
@@ -192,7 +195,8 @@ extension [RowPolicy] {
 }
 
 extension StatementBinder {
-    /// A statement of a relation's owner. `make` gets the relation and its policies.
+    /// Binds a statement that only the relation's owner may run. `make` gets the relation and its policies, and returns
+    /// the changes.
     fileprivate func secure(
         _ name: NameSyntax, tag: String,
         _ make: @escaping @Sendable (Relation, [RowPolicy]) throws(Failure) -> [AccessOperation]

@@ -4,6 +4,9 @@ internal import SQL
 internal import Session
 internal import Synchronization
 
+// The statements `ALTER ROLE … SET` and `ALTER DATABASE … SET`, with their `RESET` forms. They store the settings, such
+// as the time zone, with which new sessions begin.
+
 /// Stores a setting for the new sessions of one user, or of all.
 struct AlterRoleSetting: RightsStatement {
     static let form: String = "ALTER {ROLE | USER} {name | ALL} [IN DATABASE dataprism] \(SettingChange.form)"

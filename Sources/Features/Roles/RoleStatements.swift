@@ -3,7 +3,10 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-/// What CREATE ROLE and ALTER ROLE can say about a role.
+// The statements that manage roles and ownership: `CREATE`, `ALTER` and `DROP ROLE`, `ALTER … OWNER TO` and `REASSIGN
+// OWNED`. As in PostgreSQL, a user is a role that can log in.
+
+/// The options that CREATE ROLE and ALTER ROLE share.
 private struct RoleOptions {
     private(set) var operations: [AccessOperation] = []
     /// The password, which becomes a verifier when the statement is bound. An empty text stands for no password.
@@ -13,7 +16,7 @@ private struct RoleOptions {
     static let form: String =
         "[PASSWORD '…' | PASSWORD NULL] [LOGIN | NOLOGIN] [SUPERUSER | NOSUPERUSER] [SQL | NOSQL] [IN ROLE role, …] [CONNECTION LIMIT n]"
 
-    /// What PostgreSQL has, and what to do here.
+    /// PostgreSQL's options that Dataprism lacks, each with a hint on what to do instead.
     private static let missing: [(words: String, hint: String)] = [
         ("VALID UNTIL", "Give the user no password, but a token that expires."),
         ("RENAME TO", "Create the new role, REASSIGN OWNED to it, and grant its rights."),
@@ -54,7 +57,8 @@ private struct RoleOptions {
         }
     }
 
-    /// Unlike a syntax error, it does not repeat the text, which may be a password.
+    /// Returns the error for an unknown option. Unlike a syntax error, it does not repeat the text, which may be a
+    /// password.
     private static func schemaMismatch(at location: Int) -> Failure {
         Failure(
             .invalidParameterValue, "this is not an option of a role", at: location, hint: "The options are \(form)")

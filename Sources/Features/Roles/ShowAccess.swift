@@ -11,7 +11,8 @@ struct ShowAccess: CustomStatement {
     private enum List: String, CaseIterable { case access, roles, users, grants, tokens, providers, audit }
 
     private let list: List
-    /// Otherwise a relation with the list's name is shown, if there is one.
+    /// Whether the statement clearly means the list. Otherwise a relation with the list's name is shown, if there is
+    /// one.
     private let meansList: Bool
     private var limit: Int = 100
 

@@ -16,7 +16,8 @@ final class ChangeRows: EndlessRows {
 
     private let subscription: Subscription
     private let showsPosition: Bool
-    /// What is left of the last event. Its changes count against the node's memory meanwhile.
+    /// The batches of the last event that are not sent yet. The event's changes count against the node's memory until
+    /// then.
     private let rest: Mutex<(batches: ArraySlice<Delta>, of: LiveChanges?, isStale: Bool)> = Mutex(([], nil, false))
     private let staleMark = Atomic<Bool>(false)
 

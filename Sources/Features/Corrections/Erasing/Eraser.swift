@@ -5,7 +5,8 @@ internal import Log
 internal import SQL
 internal import Session
 
-/// Carries out one step of an ``ErasureWorkflow``. It runs on the driver.
+/// Carries out one step of an erasure, which removes records for good from the log, the views and the snapshots.
+/// ``ErasureWorkflow`` decides which step is due, and this type does the I/O. It runs on the driver's node.
 struct Eraser: Sendable {
     private let head: JobRecord.Head
     private let erasure: ErasureRecord.Work
@@ -75,11 +76,12 @@ struct Eraser: Sendable {
     }
 
     private func replaceSnapshots(_ attempt: inout ErasureWorkflow.Attempt) async throws {
-        // With it the amendment has taken effect, so the sinks have got its deletions.
+        // Once the changes have settled, the amendment has taken effect, so the sinks have received its deletions.
         if !catalog.sinks(over: erasure.topic).isEmpty { try await services.settleChanges() }
         attempt.reasons += await laggingSinks().map { "sink \"\($0)\" has not written the deletions" }
         for sink in catalog.sinks(over: erasure.topic) {
-            // Nothing says which record a sink's dead letter came of, so its text decides.
+            // Nothing says which record a sink's dead letter came from, so letters are matched by the erased rows'
+            // texts.
             _ = try await services.eraseDeadLetters(of: sink) { [texts = attempt.texts] letter in
                 let lower: String = letter.lowercased()
                 return texts.contains { lower.contains($0) }
@@ -110,7 +112,8 @@ struct Eraser: Sendable {
 
     private var context: Action.Context { Action.Context(ofNode: sessions) }
 
-    /// Deletes the rows of a table with a key that came of the records. Returns where their tombstones are.
+    /// Deletes the rows that came from the erased records, if the table has a key. Returns the offsets of the
+    /// tombstones.
     private func deleteRows(of table: Relation, _ texts: inout Set<String>) async throws -> OffsetSet {
         guard let schema: TableSchema = table.schema, !schema.primaryKey.isEmpty else { return OffsetSet() }
         let name: String = "erasure-\(head.number)-\(head.begun.time)"
@@ -140,7 +143,8 @@ struct Eraser: Sendable {
         return try await services.append(tombstones: sets, named: name, to: schema.topic)
     }
 
-    /// What a sink has not written is in snapshots too. Waits for a while, and returns those that stay behind.
+    /// Waits for a while until the sinks have written the deletions, and returns the names of the sinks that have not.
+    /// That matters because snapshots also hold the changes that a sink has not written yet.
     private func laggingSinks() async -> [String] {
         let sinks: [SinkDefinition] = catalog.sinks(over: erasure.topic)
         guard let interval: Duration = sinks.map({ services.connectors.interval(of: $0) }).max() else { return [] }

@@ -5,6 +5,9 @@ internal import Log
 internal import SQL
 internal import Session
 
+// Extends an erasure to recorded functions, whose arguments and answers are stored in the log. Those arguments may hold
+// copies of the erased data, so answers that no row uses any more are erased too.
+
 extension Catalog {
     /// The recorded functions that may have got arguments from a topic's records.
     func recordedFunctions(over topic: String) -> [Relation] {
@@ -14,7 +17,7 @@ extension Catalog {
         return relations(with: .recorded).filter { !behind.isDisjoint(with: readers(of: $0.id)) }
     }
 
-    /// What an erasure from a table cannot remove.
+    /// Describes the copies in recorded functions and their services that an erasure from `table` cannot remove.
     func remainingAnswers(after table: Relation) -> [String] {
         let reached: Set<RelationID> = Set(recordedFunctions(over: table.schema?.topic ?? "").map(\.id))
         return entries(with: .recorded).filter { _ in table.recorded == nil }.flatMap { own in
@@ -29,8 +32,8 @@ extension Catalog {
 }
 
 extension Sessions {
-    /// Nothing says which record an argument came of. So once an erasure has removed its rows, all answers go that no row
-    /// uses. Each function gets an erasure of its own. Returns why these are not finished.
+    /// Erases all answers that no row uses, because nothing says which record an argument came from. Call this after
+    /// the rows are erased. Each function gets an erasure of its own. Returns the reasons why these are not finished.
     func eraseAnswers(by user: String, of topic: String, texts: Set<String>, _ catalog: Catalog) async throws
         -> [String]
     {
@@ -59,7 +62,8 @@ extension Sessions {
         return reasons
     }
 
-    /// If a replay cannot tell all that is used, only arguments with one of the erased `texts` go.
+    /// Returns the offsets of the answers that no row uses. If a replay cannot find all uses, the result has only
+    /// answers whose arguments contain one of the erased `texts`.
     private func unused(_ table: Relation, _ own: TableSchema, _ texts: Set<String>, _ catalog: Catalog) async throws
         -> OffsetSet
     {

@@ -91,7 +91,7 @@ struct Erasure: Sendable {
         }
     }
 
-    /// The records of dropped tables that have the condition's columns and texts.
+    /// Finds the records of dropped tables that contain the condition's column names and texts, by topic.
     private func findUnread() async throws -> [String: OffsetSet] {
         guard search.namesText, await services.canOverwrite else { return [:] }
         var found: [String: OffsetSet] = [:]
@@ -102,8 +102,8 @@ struct Erasure: Sendable {
         return found
     }
 
-    /// An open transaction that has read the rows could write them again. So it ends first, and later ones wait.
-    /// The same holds for one that could refer to the rows.
+    /// Locks the table, if it has a key, and the tables that refer to it. An open transaction that has read the rows
+    /// could write them again or refer to them. So such a transaction must end first, and later ones wait.
     private func lock() async throws -> TableLock {
         let tableLock: TableLock = services.makeLock()
         for locked in (schema.primaryKey.isEmpty ? [] : [schema]) + (await referringTables())
@@ -205,7 +205,7 @@ struct Erasure: Sendable {
         }
     }
 
-    /// Where the condition cannot be asked.
+    /// Describes the places that may hold copies, but in which the condition cannot be evaluated.
     private func unsearched(_ found: RecordSearch.Found) async throws -> [String] {
         var copies: [String] = []
         if case let count:Int = found.undecided.values.reduce(0, { $0 + $1.count }), count > 0 {

@@ -108,13 +108,14 @@ struct ErasureWorkflow: Workflow {
 }
 
 extension Catalog {
-    /// The tables of a topic, and all that reads them.
+    /// Returns the tables of a topic, and all relations that depend on these tables.
     private func readers(of topic: String) -> [Relation] {
         let tables: [Relation] = relations(with: .topic(topic))
         return relations(among: Set((tables + tables.flatMap { dependents(of: $0.id) }).map(\.id)))
     }
 
-    /// The releases that are not over, and have a version of one of them.
+    /// Returns the releases that are not over, and that have a version of a table of the topic or of one of its
+    /// readers.
     package func releases(over topic: String) -> [Release] {
         let ids: Set<RelationID> = Set(readers(of: topic).map(\.id))
         return releases.all.filter { ($0.isKept || $0.isRunning) && !ids.isDisjoint(with: $0.ids) }
@@ -136,7 +137,8 @@ extension Catalog {
         }
     }
 
-    /// Tombstones do not take back rows without a key, nor a key's former versions.
+    /// Whether an erasure must build the table again. Tombstones do not suffice for rows without a key, nor for views
+    /// that read the former versions of a key's row.
     func rebuildsToErase(_ table: Relation) -> Bool {
         table.key.isEmpty || nodes.contains { $0.kind == .records(table: table.id) }
     }

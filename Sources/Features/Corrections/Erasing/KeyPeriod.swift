@@ -59,8 +59,9 @@ struct KeyPeriod {
 }
 
 extension TableSchema {
-    /// Adds the former versions of the rows that an amendment has written. Nothing says which record a row has replaced, so all go
-    /// that its amendment has made void. They could never count again: with an erased row, the amendment cannot be undone.
+    /// Adds to `found` the records that were replaced by amendments which wrote one of the found records. Nothing says
+    /// which record a row has replaced, so all records that the amendment made void are added. These records could
+    /// never count again, because an amendment with an erased row cannot be undone.
     func withReplaced(_ found: OffsetSet) -> OffsetSet {
         (amendments ?? []).reversed().reduce(found) { all, amendment in
             // The former key tells which records a copy stands for.

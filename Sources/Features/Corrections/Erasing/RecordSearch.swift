@@ -11,7 +11,7 @@ internal import Session
 /// Partition *p* of the topic that the table was copied from has the number −1 − *p* here.
 struct RecordSearch: Sendable {
     let table: TableSchema
-    /// Gives all of the source's columns, for the rows that pass the condition.
+    /// The query that returns all of the source's columns, for the rows that meet the condition.
     let plan: QueryPlan
 
     struct Found {
@@ -49,9 +49,11 @@ struct RecordSearch: Sendable {
         rows.columns[column].withValues(as: Int64.self) { $0[row] }
     }
 
+    /// Searches the log, and returns the offsets of the records to erase.
+    ///
     /// - Parameters:
     ///   - live: the rows of a table with a key that pass the condition. The log may no longer have their records.
-    ///   - frontier: where these were read. Later records stay.
+    ///   - frontier: the offsets up to which `live` was read. Later records are not erased.
     func run(_ services: CorrectionServices, live: [Delta], below frontier: Frontier?) async throws -> Found {
         var found = Found()
         var deleted: Set<[UInt8]> = []
@@ -169,7 +171,7 @@ struct RecordSearch: Sendable {
                 if given.contains(where: { $0.partition != given[0].partition }) {
                     all.sort { ($0.time, $0.offset) < ($1.time, $1.offset) }
                 }
-                // If the key has a row again, that is another person's.
+                // If the key has a row again after a deletion, that row is another person's, and stays.
                 var last: Int? = all.count - 1
                 if let time: Int64 = left[PreviousKey.hash(key)] {
                     last = all.lastIndex { $0.deletes && $0.time <= time }
@@ -191,7 +193,7 @@ struct RecordSearch: Sendable {
         }
     }
 
-    /// Adds the refused records that have a text which only the rows that go have.
+    /// Adds the refused records that contain a text which occurs only in the rows to be erased.
     private func addRefused(
         to found: inout Found, live: [Delta], _ services: CorrectionServices, below frontier: Frontier?
     )
@@ -217,7 +219,7 @@ struct RecordSearch: Sendable {
         }
     }
 
-    /// The texts in the rows that go, in lower case.
+    /// Returns the texts in the rows to be erased, in lower case.
     func texts(of found: Found, live: [Delta], _ services: CorrectionServices) async throws -> Set<String> {
         var texts: Set<String> = Set(live.flatMap(\.texts))
         try await services.forEachRow(of: table.id, at: found.all.inOwnTopic) { texts.formUnion($0.texts) }
@@ -264,7 +266,8 @@ struct RecordSearch: Sendable {
         }
     }
 
-    /// Nothing says how the records of a dropped table are read. Those count that have the condition's fields and texts.
+    /// Searches the topic of a dropped table. No schema says how to decode its records, so a record matches if its raw
+    /// text contains the condition's field names and texts.
     func run(_ services: CorrectionServices, inUnread topic: String) async throws -> OffsetSet {
         let columns: Set<Int> = conditions.reduce(into: []) { $0.formUnion($1.columns) }
         let fields: [String] = columns.filter { $0 < table.columns.count }.map {

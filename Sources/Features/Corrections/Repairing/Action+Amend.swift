@@ -4,8 +4,10 @@ internal import Log
 internal import SQL
 internal import Session
 
-/// An amendment is carried out like a release: the table gets a new version that has the amendment, and so does each
-/// relation that reads the table.
+// Carries out amendments. An amendment corrects a table's history: it cancels accepted records, or admits refused ones.
+// It runs as a release: the table gets a new version that has the amendment, and so does each relation that reads the
+// table.
+
 extension Action.Context {
     /// If an amendment changes more records than this, views are rebuilt completely instead of only for the changed
     /// keys.
@@ -22,7 +24,7 @@ extension Action.Context {
     func numbered(_ given: Amendment, of table: Relation) async throws(SessionError) -> AmendedTable {
         var new: Amendment = given
         (new.time, new.user) = (WallClock.microseconds, given.user ?? rights?.user)
-        // Up to the number that earlier releases allowed, all stay apart and can be undone.
+        // Old amendments are merged only once a table has reached the limit. Until then, each can be undone.
         let earlier: [Amendment] = table.schema?.amendments ?? []
         if earlier.count >= Amendment.countMax || earlier.contains(where: \.isMerged) {
             new.count = 1
@@ -78,7 +80,7 @@ extension Action.Context {
         draft.adjust = { [partialBackfill] new, old, newest in
             guard let place: Int = tables.firstIndex(where: { $0.table.id == old?.id }) else { return }
             new.set(amendments: tables[place].all)
-            // A view that has come since may need more.
+            // A view that was created since the plan was made may need more keys rebuilt than the plan names.
             if newest.dependents(of: tables[place].table.id).map(\.id) == readers[place] {
                 new.partialBackfill = partialBackfill
             }
@@ -99,7 +101,7 @@ extension Action.Context {
         }
     }
 
-    /// The rows that come or go. nil if the views must be built whole.
+    /// Returns the rows that the amendment adds or removes, or nil if the views must be rebuilt completely.
     private func rows(of changed: Amendment, _ table: Relation, _ catalog: Catalog) async throws(SessionError)
         -> [Delta]?
     {
@@ -126,8 +128,8 @@ extension Action.Context {
         return rows
     }
 
-    /// Refuses if views would lose what came of deleted records when these relations are built again. The rows of
-    /// `emptied` tables are meant to go.
+    /// Throws if rebuilding these relations would lose results that came from records which have since been deleted.
+    /// The rows of the `emptied` tables are meant to go, so they do not count as a loss.
     func checkLosses(below ids: Set<RelationID>, _ catalog: Catalog, accepted: Bool, emptied: [RelationID] = [])
         throws(SessionError)
     {

@@ -6,8 +6,11 @@ internal import Reading
 internal import SQL
 internal import Session
 
+// The first phase of an amendment, which is a correction of records that are already in the log. This phase checks that
+// the amendment is allowed, and appends the replacement rows. The rows count only once `amend` has run.
+
 extension Action.Context {
-    /// Checks all that can refuse the amendments, and then appends their new rows. These count for nobody yet.
+    /// Runs all checks that can refuse the amendments, and then appends their new rows. No reader sees these rows yet.
     func prepare(_ all: [PendingAmendment], acceptsLoss: Bool) async throws(SessionError) -> [AmendedTable] {
         let catalog: Catalog = await services.catalog().0
         let emptied: [RelationID] = all.filter { $0.kind == .truncate }.map(\.table.id)
@@ -35,7 +38,8 @@ extension Action.Context {
 }
 
 extension PendingAmendment {
-    /// The new rows. After an UPDATE, they have the fields of the former records that no column reads.
+    /// Returns the new rows as records, by partition. After an UPDATE, each keeps the JSON fields of its former record
+    /// that no column reads.
     fileprivate func records(_ services: CorrectionServices) async throws -> [Int: [[UInt8]]] {
         var records: [Int: [[UInt8]]] = replacements.mapValues { $0.map(\.record) }
         guard kind == .update, let schema: TableSchema = version ?? table.schema, schema.format == .json else {

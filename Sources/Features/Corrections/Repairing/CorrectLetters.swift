@@ -7,6 +7,10 @@ internal import SQL
 internal import Session
 internal import Synchronization
 
+// The statements that deal with a table's dead letters, which are the records that the table has refused: `RETRY`,
+// `CORRECT` and `DISMISS DEAD LETTERS`, and `BACKFILL`. They work through amendments, which cancel or admit records in
+// the log, so `UNDO AMENDMENT` is here too.
+
 /// The parsing and binding that RETRY, CORRECT, DISMISS and BACKFILL have in common. Each of these statements closes
 /// the dead letters that it names.
 struct LetterOrder: Sendable {
@@ -65,13 +69,14 @@ struct LetterOrder: Sendable {
         return .action(action)
     }
 
-    /// What the session hands to the action.
+    /// The dead letters that the session has selected, and its setting `accept_loss`, on their way to the action.
     final class Found: Sendable {
         let value: Mutex<([Delta], Bool)> = Mutex(([], false))
     }
 }
 
-/// Open dead letters: see ``StatementBinder/deadLetters(of:where:record:)``. Each order returns how many it has closed.
+/// Closes the open dead letters that ``StatementBinder/deadLetters(of:where:record:)`` has selected. Each operation
+/// returns how many letters it has closed.
 private struct Letters {
     let table: Relation
     let schema: TableSchema
@@ -79,7 +84,8 @@ private struct Letters {
     let context: Action.Context
     let acceptsLoss: Bool
 
-    /// A letter that was closed a moment ago may still be listed.
+    /// Returns the offsets of the letters that are still open. A letter that was closed a moment ago may still be
+    /// listed.
     private func offsets(_ batches: [Delta], at column: Int = 0) -> OffsetSet {
         // A new key copies the open letters together with the rows.
         let closed = OffsetSet(
@@ -125,7 +131,7 @@ private struct Letters {
         return (void.count, isWritten ? notice : nil)
     }
 
-    /// Lets those count that were refused for their time.
+    /// Admits the records that were refused for their event time, if that time lies in `from..<to`.
     func admit(_ kind: Amendment.Kind, from: Int64, to: Int64) async throws -> (Int64, String?) {
         let open: OffsetSet = offsets(
             rows.map { batch in batch.kept { kind == .retry || batch.columns[2].datum(at: $0) == .text("late") } })
@@ -196,7 +202,8 @@ private struct Letters {
         return (pending.void.count, try await context.amend(amended, acceptsLoss: acceptsLoss))
     }
 
-    /// A table with a key takes corrections like any rows. If that is cut short, a second try appends nothing.
+    /// Appends the corrections to a table with a key as ordinary rows, and dismisses the letters. The append is
+    /// idempotent, so repeating an interrupted statement adds no row twice.
     private func upsert(_ pending: PendingAmendment) async throws -> (Int64, String?) {
         var records: RecordSet = RecordSet()
         var text: String = table.id.rawValue

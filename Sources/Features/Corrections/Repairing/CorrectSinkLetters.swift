@@ -6,7 +6,9 @@ internal import SQL
 internal import Session
 internal import Synchronization
 
-/// Orders for the dead letters of sinks and views.
+// `RETRY` and `DISMISS DEAD LETTERS` for a sink, whose dead letters are the rows that its target has refused. For a
+// view, these statements only explain why its dead letters cannot be closed.
+
 extension LetterOrder {
     /// How long RETRY waits for the sink's next batch.
     private static let waitLimit: Duration = .seconds(15)
@@ -72,7 +74,7 @@ extension LetterOrder {
         (0..<letters.count).map { row in letters.columns.map { TextFormat.string($0.datum(at: row)) } }
     }
 
-    /// Tells the sink, and waits for a while until a batch has these letters.
+    /// Tells the sink to retry, and waits for a while until these letters are closed. Returns whether they are.
     private static func areSent(_ keys: Set<String>, by sink: SinkDefinition, _ services: CorrectionServices)
         async throws
         -> Bool
@@ -86,7 +88,7 @@ extension LetterOrder {
             guard catalog[sink.relation] != nil, .now < began + waitLimit, !orders.isPaused || told == 0 else {
                 return false
             }
-            // The epoch that it brings may have come before the sink knew of it. So it is told once more.
+            // The order's epoch may have come before the sink knew of the order. So the order is sent a second time.
             if told == 0 || told == 1 && .now > began + waitLimit / 3 {
                 orders.retriedAt = version
                 do throws(CoordinationError) {

@@ -125,7 +125,7 @@ struct Replay: CustomStatement {
             }
         }
         defer { watch?.cancel() }
-        // Only the end of its record stops the driver. Until then, the slice may take effect.
+        // The driver stops the replay only when the replay's record ends. Until then, the slice may take effect.
         let steps: Task<(PartialBackfillReport, [String]), any Error> = Task {
             try await context.end(record) {
                 try await context.services.journal(work, of: record)
@@ -158,7 +158,7 @@ extension Action.Context {
         return try await services.replay(partialBackfill, after: version)
     }
 
-    /// Runs the replay of a slice, and ends its record. Returns also what the client should know.
+    /// Runs the replay of a slice, and ends the replay's record. Returns the report, and notices for the client.
     func end(_ given: ReplayRecord, after replay: () async throws -> PartialBackfillReport) async throws -> (
         PartialBackfillReport, [String]
     ) {
@@ -198,7 +198,7 @@ extension Action.Context {
 }
 
 extension Catalog {
-    /// What reads a view and serves. nil unless the view serves itself.
+    /// Returns the active relations that depend on a view, or nil if the view itself is not the active version.
     fileprivate func readers(ofServing id: RelationID) -> [RelationID]? {
         entry(id) == nil ? nil : dependents(of: id).filter { $0.inactive == nil }.map(\.id)
     }

@@ -30,7 +30,7 @@ package struct AlertRun {
 
     func run() async throws(SessionError) {
         let session: SQLSession = sessions.open()
-        // The states come first. So findings that another driver has overtaken are noticed.
+        // The states are read before the query runs, and again under the lock, to notice another driver's changes.
         let states: [[Datum]] = try await session.rows(of: statesQuery)
         for row in states where row[0] == .text(Self.endingID) {
             if case .timestamptz(let start) = row[2], abs(WallClock.microseconds - start) < Self.endingTime { return }
@@ -48,7 +48,7 @@ package struct AlertRun {
             }
             try await session.execute("COMMIT")
         } catch {
-            // A task of its own, because this one may have been cancelled.
+            // The rollback gets a task of its own, because the present task may have been cancelled.
             _ = await Task { try await session.execute("ROLLBACK") }.result
             throw error
         }
@@ -69,7 +69,7 @@ package struct AlertRun {
                 INSERT INTO \(name) VALUES ('\(endingID)', 'pending', '{}', '{}', \(now), NULL, NULL)
                 ON CONFLICT (id) DO UPDATE SET starts_at = excluded.starts_at; COMMIT
                 """)
-            // This waits for their epoch, so that the sinks are known to lack them.
+            // This query waits for the epoch of the resolved rows, so that the sinks' measures show them as unwritten.
             _ = try await session.rows(of: "SELECT count(*) FROM \(name)")
             return !ended.isEmpty
         } catch {
@@ -106,7 +106,8 @@ package struct AlertRun {
             return found
         } catch {
             guard !Task.isCancelled else { throw .cancelled }
-            // A cluster that recovers is no news at once, and a rename may have come between.
+            // A failure outside the query, such as a recovery, fires only after a minute. Other failures wait briefly,
+            // because a rename may have come between.
             let isPassing: Bool = error.origin != .statement && error.origin != .execution
             let finding: Finding = Finding(
                 labels: AlertStep.labels(of: alert, named: table.name, [("problem", "'its query fails'")]),
@@ -133,7 +134,7 @@ package struct AlertRun {
         (value.map { SQLText.literal(TextFormat.string(.timestamptz($0))) } ?? "NULL") + "::timestamptz"
     }
 
-    /// The rows that are open, and those whose time was over at the last full hour.
+    /// The query for the pending and firing rows, and for the resolved rows that had expired at the last full hour.
     private var statesQuery: String {
         let old: Int64 = (WallClock.microseconds - Self.keptTime) / 3_600_000_000 * 3_600_000_000
         return "SELECT id, status, starts_at, expires_at FROM \(SQLText.typed(table)) "
@@ -172,7 +173,7 @@ package struct AlertRun {
             + each(step.gone, "DELETE FROM \(name)")
     }
 
-    /// Lists that are short enough for one statement.
+    /// Joins the items into comma-separated lists, each short enough for one statement.
     private static func parts(_ items: [String]) -> [String] {
         var lists: [String] = []
         for (place, item) in items.enumerated() {

@@ -4,8 +4,11 @@ internal import Log
 internal import SQL
 internal import Session
 
+// What happens to firing alerts when a change of the catalog drops an alert or its sinks. The sinks' targets must learn
+// that each firing is resolved, or they would show it for ever.
+
 extension Sessions {
-    /// A sink of files writes every ten seconds.
+    /// How long to wait for the sinks. The limit allows for a sink of files, which writes every ten seconds.
     private static let sinkTimeout: Duration = .seconds(15)
 
     /// The effects on the sinks that a change drops while their alert stays and fires. Their targets would never learn that the
@@ -45,7 +48,8 @@ extension Sessions {
         guard !told.isEmpty else { return }
         let began: ContinuousClock.Instant = .now
         await services.statusWatch().wait(atMost: Self.sinkTimeout) {
-            // A sink has written them once all that it lacks is younger. Clocks may differ a little.
+            // A sink has written the resolutions once all its unwritten changes are younger. Clocks may differ a
+            // little.
             let age: Int64 = max(0, Int64((.now - began) / .microseconds(1)) - 1_000_000)
             let measures: Measures = await services.measures()
             told = told.filter { measures.flows[$0]?.freshness ?? .max > age }

@@ -3,11 +3,15 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
+// The part of `EXPLAIN WHY` that advises `REPLAN`. A view's plan was chosen when the view was created. If a plan for
+// the present data would keep far fewer intermediate rows in its joins, the user should hear of it.
+
 extension Diagnosis {
-    /// Fewer bytes are not worth a new build.
+    /// The least saving of memory, in bytes, for which building the view again is worthwhile.
     private static let savingMin: Int = 4 << 20
 
-    /// A cause, if most of the view's memory is rows between joins that a new plan would not have.
+    /// Returns the advice to replan if at least half of the view's memory belongs to joins over other joins' results,
+    /// and a new plan would not keep these joins. Otherwise returns nothing.
     func betterPlan(for view: Relation, _ context: Action.Context) async -> [Cause] {
         let nodes: [OperatorID: GraphNode] = survey.dependencies.nodes
         func isJoined(_ id: OperatorID) -> Bool {

@@ -5,6 +5,9 @@ internal import Log
 internal import SQL
 internal import Session
 
+// The analysis behind `EXPLAIN WHY`. It turns the cluster's measurements into a ranked list of causes for which a view
+// or a sink lags or uses much memory, each with advice for the user.
+
 /// One thing that makes a view or a sink late or large.
 package struct Cause {
     enum Problem: String { case late, large, none }
@@ -21,7 +24,7 @@ package struct Cause {
     var problem: Problem = .late
     var kind: Kind?
     var subject: String?
-    /// Of the time or the memory in question.
+    /// The share of the time or the memory in question that this cause accounts for.
     var share: Double?
     var finding: String
     var helps: Help = .nothing
@@ -57,7 +60,7 @@ package struct Diagnosis {
 
     private static func limit(of relation: Relation) -> Int64 { min(relation.freshness ?? .max, lateMin) }
 
-    /// The worst is the first.
+    /// Returns the causes that make the relation late or large, the worst first.
     package mutating func causes(of relation: Relation) -> [Cause] {
         let (flow, limit): (Measures.Flow, Int64) = (survey.flow(relation.id), Self.limit(of: relation))
         var found: [Cause] = standstill(of: relation)
@@ -90,7 +93,7 @@ package struct Diagnosis {
         return found + (lateSinks[relation.id] ?? []) + size(of: relation)
     }
 
-    /// What to say of a relation that is not late.
+    /// Returns the summary for a relation that is not late.
     mutating func summary(of relation: Relation) -> Cause {
         let flow: Measures.Flow = survey.flow(relation.id)
         var finding: String = "\(survey.quoted(relation.id)) keeps up."
@@ -249,7 +252,7 @@ package struct Diagnosis {
             helps: .nodes, advice: "See dataprism.queries. More nodes or processors help.")
     }
 
-    /// Also whether it matters more than any operator.
+    /// Explains why one worker is busier than the others, and says whether that matters more than any operator.
     private mutating func uneven(_ skew: Skew) -> (Cause, isFirst: Bool) {
         let (worker, count): (String, Int) = (survey.worker(skew.worker), measures.workers.count)
         let busy: Double = measures.workers[skew.worker].busy
@@ -286,7 +289,8 @@ package struct Diagnosis {
         return (cause, false)
     }
 
-    /// A key's value is data. It is shown only to those who may read all that it is made of.
+    /// Reports the key that has most rows of an exchange. A key's value is data, so it is shown only to clients that
+    /// may read all inputs of the relation.
     mutating func hotKey(_ id: OperatorID) -> Cause? {
         guard let hot: HotKey = measures.operators[id]?.hot, let node: GraphNode = survey.dependencies.nodes[id],
             case .exchange(let key, _) = node.kind, let owner: Relation = survey.catalog[node.owner]
@@ -318,7 +322,7 @@ package struct Diagnosis {
 
     // MARK: The relation itself
 
-    /// Why it takes no part in the epochs.
+    /// Explains why a relation takes no part in the epochs: it has stopped, is too slow, or is being built.
     private mutating func standstill(of relation: Relation) -> [Cause] {
         let flow: Measures.Flow = survey.flow(relation.id)
         guard flow.failure != nil || flow.isAside == true else { return [] }
@@ -400,7 +404,7 @@ package struct Diagnosis {
         }
     }
 
-    /// nil unless it is a sink whose own target is behind.
+    /// Returns a cause if the relation is a sink whose own target is paused, failing or slow, and otherwise nil.
     private func target(of sink: Relation) -> Cause? {
         let flow: Measures.Flow = survey.flow(sink.id)
         guard sink.kind == .sink, let status: ConnectorStatus = measures.connectors[sink.id], flow.failure == nil,

@@ -5,6 +5,9 @@ internal import Log
 internal import SQL
 package import Session
 
+// The statements `EXPLAIN WHY` and `EXPLAIN STOP`, with which users ask why a relation lags and what an outage would
+// do. This file parses them and formats their rows. ``Diagnosis`` and ``Outage`` work out the answers.
+
 /// Says what makes a view or a sink late or large.
 struct ExplainWhy: RowStatement {
     static let form: String = "EXPLAIN WHY name"
@@ -29,7 +32,7 @@ struct ExplainWhy: RowStatement {
 struct ExplainStop: RowStatement {
     static let form: String = "EXPLAIN STOP [SOURCE | VIEW | SINK] name | NODE 'name' | LOG [FOR '1 hour']"
     private let subject: Subject
-    /// In seconds.
+    /// The length of the outage, in seconds.
     private var length: Double = 3_600
 
     private enum Subject {
@@ -38,7 +41,7 @@ struct ExplainStop: RowStatement {
         case log
     }
 
-    /// For so many seconds the nodes doubt one that is silent, and decide who takes its work.
+    /// The assumed time, in seconds, that the nodes need to notice a silent node and decide who takes its work.
     private static let noticeTime: Double = 2
 
     private static let fields: [Field<Outage.Effect>] = [
@@ -130,7 +133,7 @@ struct ExplainStop: RowStatement {
         return outage
     }
 
-    /// Asks the other side of each source once, and all at the same time.
+    /// Asks the external system of each source how long it keeps records. Each is asked once, and all concurrently.
     private static func upstreamRetentions(
         of stopped: [Relation], _ survey: Survey, _ services: QualityServices
     ) async -> [(table: Relation, upstreamRetention: UpstreamRetention)] {

@@ -4,12 +4,15 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-/// What fills up during an outage, and how long it takes to empty it.
+// The part of `EXPLAIN STOP` that forecasts which buffers fill up during an outage, and how long catching up takes
+// afterwards. The buffers are those of upstream systems, the sinks' backlogs, the views' memory and the log's disk.
+
 extension Outage {
     /// What a backlog needs for each row, besides its values.
     private static let rowOverhead: Double = 36
 
-    /// `after` is nil if nobody knows, and infinite if it never overflows.
+    /// Describes a buffer that overflows `after` seconds. `after` is nil if unknown, and infinite if it never
+    /// overflows.
     private func buffer(_ subject: String, after: Double?, _ detail: String) -> Effect {
         let outcome: String = after.map { $0 <= length ? "overflows" : "holds" } ?? "unknown"
         return Effect(
@@ -73,7 +76,7 @@ extension Outage {
                 return sum + (changes(of: sink, after: time) ?? 0) * ((flow.bytesIn ?? 0) / rows + Self.rowOverhead)
             }
         }
-        /// When the first node has no room for its share.
+        /// Returns the seconds until the first node has no room for its share of the backlog.
         func time(_ room: (MemberFacts.Budget) -> Int?) -> Double? {
             let limits: [Double] = measures.nodes.compactMap { node in
                 node.room.flatMap(room).map {
@@ -194,7 +197,7 @@ extension Outage {
             return effect
         }
         let workers: Double = Double(measures.workers.count)
-        // For each place that may be the narrowest: the outage's share of its time, and the share of all work.
+        // Each possible bottleneck has the share of its time that the stopped work takes, and the share of all work.
         var narrows: [(own: Double, all: Double)] = [(own / workers, max(demand, all) / workers)]
         for table in tables {
             let readers: Double = min(workers, Double(survey.flow(table.id).readersMax ?? .max))

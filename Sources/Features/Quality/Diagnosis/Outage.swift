@@ -5,13 +5,14 @@ internal import Log
 internal import SQL
 internal import Session
 
-/// Foretells what happens if a part of the pipeline stops, from the rates of the moment. Its times are in seconds.
+/// The forecast behind `EXPLAIN STOP`: what happens if a source, a view, a sink, a node or the log stops for a while.
+/// It extrapolates from the present rates. Its times are in seconds.
 struct Outage {
     enum Part {
         case source(Relation)
         case view(Relation)
         case sink(Relation)
-        /// By its place in ``Measures/nodes``.
+        /// The node with this index in ``Measures/nodes``.
         case node(Int)
         case log
     }
@@ -59,7 +60,7 @@ struct Outage {
         }
     }
 
-    /// Sinks with the same answer write to one server or place.
+    /// Identifies a sink's target. Sinks with equal results write to the same server or place.
     private static func target(of sink: Relation, _ survey: Survey) -> [String]? {
         guard sink.kind == .sink, let own = SinkDefinition(sink, survey.catalog.state) else {
             return nil
@@ -97,9 +98,9 @@ struct Outage {
     // MARK: What freezes
 
     enum Impact: Equatable {
-        /// The outage does not reach it. It may have no new rows anyway.
+        /// The outage does not reach the operator. `moves` says whether the operator gets new rows at all.
         case untouched(moves: Bool)
-        /// With the reason.
+        /// Only some of the operator's rows stop changing. The text, as that of `frozen`, gives the reason.
         case partly(String)
         case frozen(String)
 
@@ -134,7 +135,7 @@ struct Outage {
         "dataprism",
     ]
 
-    /// nil if the outage does not reach it.
+    /// Returns the outage's impact on an alert, or nil if the outage does not reach the alert.
     private func motion(of alert: Alert, _ motions: [OperatorID: Impact]) -> Impact? {
         var (open, seen): ([Relation], Set<RelationID>) = (survey.catalog.watched(by: alert), [])
         var inputs: [Impact] = []
@@ -228,7 +229,7 @@ struct Outage {
     /// Whether a row of the `live` input finds partners only up to the event time that the other one has reached.
     private func isByTime(_ join: OperatorKind.Join, _ node: GraphNode, live: Int) -> Bool {
         let width: Int = survey.dependencies.nodes[node.inputs[0]]?.types.count ?? 0
-        /// The input whose event time it is. nil if it is none.
+        /// Returns the input whose event time is the only one of `columns`, or nil if there is no such input.
         func side(of columns: Set<Int>) -> Int? {
             guard columns.count == 1, let column: Int = columns.first else { return nil }
             let side: Int = column < width ? 0 : 1

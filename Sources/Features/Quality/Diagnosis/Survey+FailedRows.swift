@@ -2,6 +2,9 @@ internal import Coordination
 internal import Dataflow
 internal import SQL
 
+// The part of `EXPLAIN WHY` that reports failed rows. When a row's computation fails, the results that the row could
+// change are held back, which makes a view look late.
+
 extension Survey {
     /// One cause for each relation whose failed rows hold back results of `relation`.
     func failedRows(holdingBack relation: Relation) -> [Cause] {

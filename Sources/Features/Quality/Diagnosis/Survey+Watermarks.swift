@@ -3,8 +3,12 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
+// The part of `EXPLAIN WHY` that reports rows which wait for a watermark. A watermark is the event time that all
+// partitions of a table have reached, so one slow table or partition can hold a view back.
+
 extension Survey {
-    /// Rows that wait for a watermark wait for the table that is furthest behind, and for one file or partition of that table.
+    /// Returns a cause for each operator of `relation` whose rows wait for a watermark. The cause names the table that
+    /// is furthest behind, and the file or partition that holds that table back.
     func watermarks(holdingBack relation: Relation) -> [Cause] {
         (dependencies.own[relation.id] ?? []).compactMap { id in
             guard let node = dependencies.nodes[id], case .gate(let gate) = node.kind, gate.kind != .keeps,
@@ -32,7 +36,8 @@ extension Survey {
         }
     }
 
-    /// A sentence with a blank before it, or nothing. Paths and topics are only for those who may see the table's definition.
+    /// Returns a sentence, with a leading space, that names the table's slowest file or partition. The result is empty
+    /// unless the client may see the table's definition, because the name is a path or a topic.
     private func straggler(of table: RelationID) -> String {
         guard let straggler = measures.laggards?[table], allows(.steer(table)) else { return "" }
         let state: String =

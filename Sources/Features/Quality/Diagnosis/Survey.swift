@@ -4,7 +4,8 @@ package import Dataflow
 package import SQL
 internal import Session
 
-/// The measures and the catalog, as one client may be told of them.
+/// The input of `EXPLAIN WHY` and `EXPLAIN STOP`: the cluster's measurements and the catalog at one moment. Its methods
+/// format names and errors, and hide those that the client has no right to see.
 package struct Survey {
     let measures: Measures
     let catalog: Catalog
@@ -26,12 +27,12 @@ package struct Survey {
 
     func name(_ id: RelationID) -> String { allows(.see(id)) ? catalog.name(of: id) : "(hidden)" }
 
-    /// For a sentence.
+    /// Returns the relation's quoted name for use in a sentence.
     func quoted(_ id: RelationID) -> String { allows(.see(id)) ? "\"\(catalog.name(of: id))\"" : "another relation" }
 
     func quoted(_ ids: some Sequence<RelationID>) -> String { Set(ids.map(quoted)).sorted().joined(separator: ", ") }
 
-    /// An error may tell what a relation hides. With a colon before it.
+    /// Returns an error's text after a colon, or nothing if the client may not see it. An error may reveal hidden data.
     func error(_ text: String?, of id: RelationID) -> String {
         guard let text, allows(.steer(id)), let relation: Relation = catalog[id] else { return "" }
         return ": " + (rights?.shown(error: text, of: relation) ?? text)
@@ -79,7 +80,7 @@ package struct Survey {
 }
 
 extension String {
-    /// For the beginning of a sentence.
+    /// The string with a capital first letter, for the beginning of a sentence.
     var capitalised: String { prefix(1).uppercased() + dropFirst() }
 }
 

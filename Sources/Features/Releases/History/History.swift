@@ -4,6 +4,9 @@ internal import Log
 internal import SQL
 package import Session
 
+// Reads the history of definitions, which records who created, changed, renamed or dropped each object, with its SQL
+// before and after. `SHOW CHANGES` and `dataprism.changes` show that history, limited to what the client may see.
+
 /// What one change has done to one object.
 package struct HistoryLine: Sendable {
     /// The record of the change, without its definitions.
@@ -78,7 +81,7 @@ package struct History: Sendable {
         self.rights = rights
     }
 
-    /// The newest lines first.
+    /// Returns the lines of the history, the newest first.
     ///
     /// - Parameters:
     ///   - name: only the lines of objects that have or had this name.

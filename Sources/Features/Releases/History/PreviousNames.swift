@@ -3,17 +3,18 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-/// Rewrites SQL of the history with the names that its relations have now.
+/// Translates an old definition from the history, so that it uses the names which its relations have now. Releasing an
+/// old definition again needs that if relations were renamed in between.
 ///
-/// The SQL is compiled for a catalog in which the relations have their former names again. The result gets the present names, and
-/// is printed. So the binder decides which words are names.
+/// The SQL is compiled for a catalog in which the relations have their former names again. The result gets the present
+/// names, and is printed. So the binder decides which words are names.
 struct PreviousNames {
     /// Today's catalog, but with the former names.
     let catalog: Catalog
     /// For each relation that has another name in ``catalog``, that name and its present one.
     private let renames: [(former: String, present: Relation)]
 
-    /// nil if no relation has another name by now.
+    /// Fails if no relation has been renamed since.
     ///
     /// - Parameter names: for former names of relations, their present ones.
     init?(_ names: [String: String], _ present: Catalog) {

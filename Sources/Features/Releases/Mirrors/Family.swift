@@ -60,7 +60,8 @@ struct Family: Sendable, Equatable, Codable {
         return tables.filter { read.isDisjoint(with: $0.spellings) }
     }
 
-    /// A source that polls has no task that would see new tables.
+    /// Returns the `CREATE SOURCE` statement for a table. A source that polls does not store the family, because it has
+    /// no task that would see new tables.
     func source(for table: ListedTable, in schema: String) throws -> String {
         let list: String = try list(
             options.merging(["table": table.spellings[0]]) { $1 }, follows: options["cursor"] == nil)

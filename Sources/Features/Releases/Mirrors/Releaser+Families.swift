@@ -4,9 +4,12 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-/// What `CREATE SOURCES` and `CREATE SINKS` stand for.
+// Expands `CREATE SOURCES` and `CREATE SINKS`, which mirror many tables at once, into one statement for each table. The
+// sources or sinks that come from one such statement are called a family.
+
 extension Releaser {
-    /// The statements for the tables of a family that have no source in its schema, and can have one. `notes` gets why the others cannot.
+    /// Returns the statements for the tables of a family that have no source in its schema, and can have one. `notes`
+    /// gets the reasons why other tables cannot.
     func newTables(of statement: CreateSources, _ catalog: Catalog, besides written: Set<String>, notes: inout [String])
         async throws(SessionError) -> (new: [String], listed: [ListedTable])
     {
@@ -52,7 +55,7 @@ extension Releaser {
         return (new, listed)
     }
 
-    /// The statement with its columns, if it compiles.
+    /// Returns the source's statement with its columns filled in. Throws if it does not compile.
     private func checked(source text: String, _ catalog: Catalog) async throws -> String {
         let session: SQLSession = backend.sessions.open(SessionSettings(), for: backend.caller.client)
         let whole: ParsedStatement = try await session.withColumns(try SQLCompiler.parse(text)[0], catalog)
@@ -118,7 +121,8 @@ extension Releaser {
 }
 
 extension Catalog {
-    /// Whether a sink writes this table. Its source could get a sink in turn, without end. A server has many names, so that is not compared.
+    /// Whether a sink writes this table. A source for such a table could get a sink in turn, without end. The servers
+    /// are not compared, because one server can have many names.
     func writes(_ table: ListedTable, like source: TableSchema) -> Bool {
         func plain(_ name: String) -> String { name.filter { $0 != "\"" && $0 != "`" } }
         return ordered.contains { relation in

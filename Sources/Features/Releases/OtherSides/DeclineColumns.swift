@@ -4,7 +4,9 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-/// The statement `ALTER SOURCE name {DECLINE | FOLLOW} COLUMN`, which changes a source's ``DeclinedColumns`` in place.
+/// The statement `ALTER SOURCE name {DECLINE
+/// FOLLOW} COLUMN`. It says which columns of the external table a source must not take, by changing the source's
+/// ``DeclinedColumns`` in place.
 struct DeclineColumns: CustomStatement {
     static let form: String = "ALTER SOURCE name {DECLINE | FOLLOW} COLUMN column, …"
     private let name: NameSyntax
@@ -41,7 +43,8 @@ struct DeclineColumns: CustomStatement {
         }
     }
 
-    /// Returns what to tell the client, or nil if it has made another change first.
+    /// Changes the option. Returns notes for the client, or nil if a release had to be ended first and the caller must
+    /// try again.
     private func change(_ table: Relation, _ catalog: Catalog, _ version: Int64, _ releaser: Releaser)
         async throws(SessionError) -> [String]?
     {

@@ -10,7 +10,7 @@ struct DraftProbe {
     let rights: Rights?
     /// The reasons why some relations were not compared.
     private(set) var notes: [String] = []
-    /// Instead of notes, for connections that the draft changes.
+    /// The same reasons for connections that the draft changes. These are findings instead of notes.
     private(set) var findings: [Release.Finding] = []
     /// The draft's changed connections that its client may try.
     private(set) var changed: [Connection] = []

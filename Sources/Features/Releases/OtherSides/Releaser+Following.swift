@@ -4,6 +4,10 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
+// Lets a source follow a schema change in its external system, such as a new or dropped column. Harmless changes become
+// a release at once. Harmful ones wait until a user accepts their effects with `ALTER SOURCE … ACCEPT`, which is also
+// in this file.
+
 /// The decision about the schema changes in a source's external system: a release of the changes that the source may
 /// follow now, and the reasons why the others wait.
 struct Following {
@@ -71,7 +75,8 @@ struct Following {
 }
 
 extension Releaser {
-    /// Judges each column's changes by themselves, so that one which waits holds up no other.
+    /// Decides which schema changes the source may follow. Each column's changes are judged by themselves, so that a
+    /// change which waits holds up no other.
     ///
     /// - Parameter accepted: the effects that a user has named. nil if it is the node that follows.
     func following(_ changes: [SchemaChange], of table: Relation, _ catalog: Catalog, accepted: [String]?)
@@ -153,7 +158,7 @@ extension Releaser {
                 try table.release(following: changes, whole, connectors)
             }
         } catch { throw SessionError(error) }
-        // Nobody changes by itself what a user has written.
+        // Dataprism never changes columns that a user has named in the source's statement without consent.
         let follows: Bool =
             table.schema.map {
                 catalog.state.use(ofSource: table, copiesTables: services.connectors.copiesTables($0)).follows
@@ -191,7 +196,8 @@ extension Releaser {
         return draft
     }
 
-    /// What a sink writes must not change by itself, unless its table follows.
+    /// Returns a finding for each sink that would write other columns without being set to follow them, and for each
+    /// sink whose target would no longer fit.
     private func sinkFindings(of plan: ReleasePlan, _ catalog: Catalog) async throws(SessionError) -> [Release.Finding]
     {
         let following: Set<RelationID> = await services.sinksThatFollowColumns
@@ -244,7 +250,8 @@ extension Releaser {
     }
 }
 
-/// Accepts what waits in `SHOW RELEASES`, as far as it names all effects.
+/// The statement `ALTER SOURCE … ACCEPT`. It releases the schema changes that wait in `SHOW RELEASES`, as far as the
+/// statement names all their effects.
 struct AcceptChanges: CustomStatement {
     static let form: String = "ALTER SOURCE name ACCEPT 'effect, …'"
     private let name: NameSyntax

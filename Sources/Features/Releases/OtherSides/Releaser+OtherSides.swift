@@ -4,7 +4,9 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-/// Compares a file with the tables that its sources read, and with those that its sinks write.
+// Compares a pipeline file with the "other sides": the external tables that its sources read and its sinks write. A
+// mismatch then shows up as an effect of the release, before a connector fails on it.
+
 extension Releaser {
     /// A running source, and how the schema in its external system differs from it.
     private struct Source {
@@ -58,7 +60,7 @@ extension Releaser {
         var plain: ReleaseDraft = given
         for source in sources {
             plain.refill(source.findings.changes, of: source.table, services.connectors.descriptions)
-            // A database tells its renames. So a new column in the place of a dropped one is none.
+            // A database reports its renames. So a new column in the place of a dropped one is not a rename.
             guard source.table.schema.map(services.connectors.tellsChanges) == true,
                 source.findings.changes.contains(where: { $0.kind == .added })
             else { continue }
@@ -150,7 +152,7 @@ extension Releaser {
 }
 
 extension Release.Finding {
-    /// A release that accepts it lets the source go on.
+    /// Makes the finding for a schema change. A release that accepts this finding lets the source go on.
     init(_ change: SchemaChange, of table: Relation) {
         self.init(
             "\(change.kind == .dropped ? "drop" : "values"):\(table.name).\(change.column.name)",

@@ -23,7 +23,7 @@ struct SchemaWatch: Job {
         var verdict: (version: Int64, until: ContinuousClock.Instant)?
     }
 
-    /// A migration has several statements, and the next may undo this one.
+    /// How long a change must last before it is followed. A migration's next statement may undo the change.
     private static let timeout: Duration = .milliseconds(500)
     private static let registryInterval: Duration = .seconds(5)
     private static let verdictTime: Duration = .seconds(30)
@@ -120,7 +120,8 @@ struct SchemaWatch: Job {
         return true
     }
 
-    /// The words of a note, with only the length of each count. Rows keep coming, and not each one is worth a change of the catalog.
+    /// Returns the words of a note, with each count replaced by its number of digits. Rows keep coming, and not every
+    /// new count is worth a change of the catalog.
     private static func withRoughCounts(_ note: String?) -> [String] {
         let words: [Substring] = note?.split(separator: " ") ?? []
         return zip([""] + words, words).map { before, word in

@@ -1,6 +1,10 @@
 package import Dataflow
 package import SQL
 
+// Keeps the materialized views that a transaction drops until the views that it creates are running. The transaction's
+// change is rewritten as a release whose previous versions are the dropped views, so that `ROLLBACK RELEASE` can bring
+// them back if a new view fails.
+
 extension Release {
     /// The ``source`` of a release that only keeps the views which a transaction has dropped.
     package static let sourceOfDroppedViews: String = "the views of a transaction"
@@ -10,8 +14,8 @@ extension Release {
 }
 
 extension Catalog {
-    /// The change of a transaction that drops materialized views and creates others, so that the dropped views become the
-    /// previous versions of a release. If a new view then fails, a rollback brings them back. Other changes stay as they are.
+    /// Rewrites the change of a transaction that drops materialized views and creates others, so that the dropped views
+    /// become the previous versions of a release. Other changes are returned as they are.
     ///
     /// The tables that it drops under those views are kept with them. If it also alters tables under them, the views read the
     /// previous versions of these, so all releases of the transaction become one.
@@ -58,8 +62,8 @@ extension Catalog {
         return hosts.isEmpty ? changed + [.release(record)] : changed
     }
 
-    /// Those of the dropped relations that can be inactive in this catalog, which is the one after the change: views whose inputs
-    /// stay, and the tables under them.
+    /// Returns the dropped relations that can be kept as inactive versions: views whose inputs stay, and the tables
+    /// under them. This catalog is the one after the change.
     ///
     /// - Parameter former: the versions that are inactive for as long as the dropped views do.
     private func keepable(of dropped: [Relation], besides former: Set<RelationID>, _ operations: [CatalogOperation])
@@ -80,7 +84,8 @@ extension Catalog {
         }
     }
 
-    /// A dropped table goes on reading its topic. So a table that the change creates there must write records that both can read.
+    /// Whether a dropped table can be kept. It goes on reading its topic, so a table that the change creates on that
+    /// topic must write records that both can read.
     private func canKeep(table: Relation, _ operations: [CatalogOperation]) -> Bool {
         guard table.isTable, let old: TableSchema = table.schema else { return false }
         for case .deleteTopics in operations { return false }

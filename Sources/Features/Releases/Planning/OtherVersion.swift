@@ -84,7 +84,7 @@ package struct OtherVersion: Sendable {
 }
 
 extension Relation {
-    /// A table that was compiled as the successor of the one that serves reads the log as its former self did.
+    /// Makes a table that was compiled as the successor of `serving` read the log as its `former` version did.
     fileprivate mutating func readRecords(as former: Relation, beside serving: Relation) {
         guard var table: TableSchema = schema, var lineage: Lineage = table.lineage else { return }
         let own: Lineage = former.schema?.lineage ?? Lineage(predecessor: former.id)

@@ -1,9 +1,12 @@
 internal import Dataflow
 internal import SQL
 
+// Applies the options that a release changes in place, which means without building a new version of the relation. A
+// switch sets these options, and a rollback sets them back.
+
 extension Release {
-    /// The operations that set the options which the release changes in place, or that set them back. Other options stay as
-    /// they are now. The relations must have their names of that side already.
+    /// Returns the operations that set the options to their new values, or to their old ones. Other options stay as
+    /// they are. In `given`, the relations must already have the names that they have after the switch or rollback.
     func optionOperations(toNew: Bool, in given: Catalog, _ connectors: [ConnectorDescription]) throws(SQLError)
         -> [CatalogOperation]
     {

@@ -1,7 +1,9 @@
 internal import Dataflow
 internal import SQL
 
-/// The part of a release's plan that concerns views which change from now on.
+// The part of a release's plan that concerns views which change "from now on". Such a view keeps its rows, and applies
+// its new definition only to the records after a point in the log, which is called its start.
+
 extension ReleaseDraft {
     func startTerms(for item: ReleaseChanges.Item, in release: Release) -> StartTerms {
         let accepted: [String] = release.terms?.accepted ?? []

@@ -23,7 +23,7 @@ struct ReleaseChanges {
         let name: NameSyntax
         /// The parsed statement, or nil if it has a syntax error. The error is reported when the statement is compiled.
         var syntax: DefinitionSyntax?
-        /// The relation that it is the next version of.
+        /// The existing relation of which this statement defines the next version.
         var old: Relation?
 
         var topic: String? { syntax?.option("topic") }
@@ -75,7 +75,7 @@ struct ReleaseChanges {
         noteLookAlikes()
     }
 
-    /// The ids of the renames that statements say themselves, by naming a table's topic.
+    /// The ids of the rename effects that the statements themselves confirm, by naming the renamed table's topic.
     var saidRenames: [String] {
         written.compactMap { new in
             guard let old: Relation = new.old, old.name != new.name.text, let topic: String = old.schema?.topic,
@@ -166,8 +166,9 @@ struct ReleaseChanges {
             dropsTable: lacking.contains { $0.schema != nil && !renamed.contains($0.id) })
     }
 
-    /// A file goes on from the one with its name and folder. A checkout may be anywhere, so the name also counts if enough
-    /// relations agree. Else it goes on from a file of whose relations it has more than half.
+    /// Finds the earlier release of the same pipeline file, which is the one with the same name and folder. A checkout
+    /// may be anywhere, so the name alone counts if enough relations agree. Otherwise the result is a file of whose
+    /// relations the draft has more than half.
     private mutating func findFormerFile(of own: PipelineName, isForced: Bool) throws(SQLError) -> Release.File? {
         if let same: Release.File = catalog.releases.files.first(where: { $0.name == own.stored }) { return same }
         let all: [Overlap] = catalog.releases.files.map(overlap).sorted { $0.share > $1.share }
@@ -200,7 +201,7 @@ struct ReleaseChanges {
         return all.first { $0.share > 0.5 && (!$0.name.isProject || isForced && $0.share == 1) }?.file
     }
 
-    /// Nobody takes a relation from a project by accident.
+    /// Throws if the draft would take over a relation of another project, so that nobody does that by accident.
     private func checkOtherProjects() throws(SQLError) {
         for other in catalog.releases.files where other.name != formerFile?.name {
             let name: PipelineName = PipelineName(stored: other.name)
@@ -257,7 +258,7 @@ struct ReleaseChanges {
             else { continue }
             open[place] = old
         }
-        // For each place, the one whose table it stands for.
+        // For each statement's index, the index of the statement whose present table it describes.
         var sources: [Int: Int] = [:]
         for (place, own) in open {
             let new: Written = written[place]
@@ -273,7 +274,7 @@ struct ReleaseChanges {
                 ring.append(next)
             }
             guard sources[ring[ring.count - 1]] == first else { continue }
-            // One may have got the columns that the other has lost.
+            // Instead of swapping names, one table may have got the columns that the other has lost.
             let isDoubtful: Bool = ring.contains { place in
                 written[place].topic == nil && open[place].map(written[place].hasMostColumns) == true
             }
@@ -288,7 +289,8 @@ struct ReleaseChanges {
         }
     }
 
-    /// A table that is renamed and changed at once looks like two.
+    /// Adds a note where a dropped and a new table look alike, because that may be one table, renamed and changed at
+    /// once.
     private mutating func noteLookAlikes() {
         for gone in items where gone.change == .dropped {
             guard let old: Relation = gone.old, let topic: String = old.schema?.topic else { continue }
@@ -334,7 +336,7 @@ struct ReleaseChanges {
         var renewed: Set<RelationID> = []
         var options: [Int: [OptionChange]] = [:]
         let refiltered: Set<RelationID> = refiltered(named, dropped.union(draft.rebuilt))
-        // Developers' copies hold up no project. The switch drops what would have to follow.
+        // A developer's copy never holds up a project. The switch drops the copies that would have to follow.
         let copies: Set<String> =
             draft.file == nil && draft.number == nil ? [] : catalog.copiedNames(besides: draft.file)
         for old in inputsFirst where old.inactive == nil && (places[old.id] != nil || !copies.contains(old.name)) {

@@ -1,9 +1,11 @@
 package import Dataflow
 package import SQL
 
-/// A developer's copy of a project lies in one schema. It reads the project's tables, and builds only the views that differ.
+// Turns a project's draft into a developer's copy, in which changes can be tried on real data without affecting others.
+// The copy lies in one schema, reads the project's tables, and builds only the views that differ.
+
 extension ReleaseDraft {
-    /// The draft of its copy. That leaves out what would reach others: sinks, alerts, expectations and rights.
+    /// Returns the draft of the copy. It leaves out what would reach others: sinks, alerts, expectations and rights.
     ///
     /// - Parameter mayRead: whether its owner may read all of a relation. The copy builds the other views itself.
     package func copy(

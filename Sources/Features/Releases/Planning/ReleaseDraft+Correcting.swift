@@ -1,8 +1,11 @@
 package import Dataflow
 package import SQL
 
+// Plans the recomputation of a view or sink after an upgrade of Dataprism has fixed a fault that affected its rows.
+// ``UpgradeCorrections`` and the statement `CORRECT` release these drafts.
+
 extension ReleaseDraft {
-    /// Computes a relation again with the plan that this release gives it. What reads the relation follows.
+    /// Makes a draft that rebuilds a relation, and its readers, with the plan that this version of Dataprism gives it.
     package init(correcting outdated: OutdatedRelation) {
         let id: RelationID = outdated.relation.id
         let trustsState: Bool = !outdated.faults.contains(where: \.isInState)
@@ -18,7 +21,8 @@ extension ReleaseDraft {
 }
 
 extension OutdatedRelation {
-    /// Whether this release would compute the relation in the same way. Then the signs of its faults have misled.
+    /// Whether this version of Dataprism would compute the relation in the same way. If so, the faults do not affect
+    /// it.
     package func isRight(_ catalog: Catalog, _ connectors: [ConnectorDescription]) throws(SQLError) -> Bool {
         guard relation.isMaintained, !faults.contains(where: { $0.isInState || $0.isInTarget }) else { return false }
         let plan = try ReleasePlan(

@@ -4,6 +4,9 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
+// Plans a view again with the present statistics, and tells whether the plan differs from the running one. `REPLAN`
+// rebuilds the view with that plan, and `EXPLAIN WHY` uses it for its advice.
+
 extension ReleaseDraft {
     /// Makes a draft that rebuilds `view` with the plan that it would get now.
     init(replanning view: Relation, statistics: @escaping @Sendable (RelationID) -> RowStatistics?) {
@@ -29,7 +32,7 @@ extension ReleaseDraft {
 }
 
 extension StatisticsCache.Use {
-    /// The operators that the view would get now. nil if it has the same.
+    /// Returns the operators that a new plan would add to the view, or nil if the plan would be the same.
     func newPlan(of view: Relation, _ given: Catalog, _ sessions: Sessions)
         async throws(SessionError) -> [GraphNode]?
     {

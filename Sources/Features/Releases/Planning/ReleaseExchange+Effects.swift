@@ -1,8 +1,12 @@
 package import Dataflow
 package import SQL
 
+// Lists the effects of a release's switch or rollback for the user, such as dropped tables, renamed columns and sinks
+// that write everything again. A harmful effect is marked as blocked, and needs the user's consent.
+
 extension Release {
-    /// The effects on relations whose new versions lack what came of deleted records. `catalog` must have both versions.
+    /// Returns an effect for each new version that lacks results from deleted records. `catalog` must have both
+    /// versions.
     package func lostHistory(in catalog: Catalog) -> [ReleaseEffect] {
         losses(in: catalog).map { name in
             let id: String = "history:\(name)"

@@ -2,11 +2,15 @@ internal import Coordination
 internal import Dataflow
 internal import SQL
 
+// Warns when a release would make a view unreadable for its owner. That can happen to a view that has changed "from now
+// on", which means that its new definition applies only to later records.
+
 extension ReleaseExchange {
-    /// The effects on views with starts whose owners may read all their inputs before this change, but not after it.
+    /// Returns an effect for each such view whose owner may read all its inputs before this change, but not after it.
     ///
-    /// A view that has changed from now on may keep a copy of a materialized view, and then reads that view's inputs itself. Its
-    /// statement does not name them, so neither an administrator nor the owner of the copied view would expect that it closes.
+    /// The view may keep a copy of a materialized view, and then reads that view's inputs itself. Its statement does
+    /// not name these inputs, so neither an administrator nor the copied view's owner would expect it to become
+    /// unreadable.
     func unreadableViews(under policy: Policy, changingRights changes: [AccessOperation]) -> [ReleaseEffect] {
         let versions: [(old: Relation, new: Relation)] = release.members.compactMap { member in
             let (leaving, coming): (Release.Version?, Release.Version?) = release.sides(of: member)

@@ -116,7 +116,7 @@ package struct ReleaseExchange: Sendable {
         add([.release(release)])
     }
 
-    /// Stores what a rollback must run.
+    /// Stores the statements with which a rollback restores the former rights.
     package mutating func set(formerRights: [String]) {
         release.terms?.formerRights = formerRights
         operations[operations.count - 1] = .release(release)
@@ -145,7 +145,7 @@ package struct ReleaseExchange: Sendable {
         }
     }
 
-    /// Lets sources go on after the changes of their other sides that the release has found.
+    /// Lets sources go on after the schema changes that the release has found in their external systems.
     private mutating func acceptChanges() {
         let findings: [Release.Finding] = release.terms?.findings ?? []
         for name in Set(findings.compactMap(\.source)).sorted() {
@@ -179,7 +179,7 @@ package struct ReleaseExchange: Sendable {
         }
     }
 
-    /// The indexes that came with the file go with it.
+    /// Drops the indexes that the release's file has added, as part of a rollback.
     private mutating func dropAddedIndexes() {
         for text in release.additions where ReleaseDraft.Statement(text).createsIndex {
             let made: [CatalogOperation]
@@ -203,7 +203,8 @@ package struct ReleaseExchange: Sendable {
         return sink.statementForRelease(in: before)
     }
 
-    /// The rivals that are left have the same logic on the side that serves, so they go on with the new versions.
+    /// Updates the competing releases that are kept, so that they refer to this release's new versions. They can go on,
+    /// because the new versions have the same logic as those that served.
     private mutating func pointRivalsToNewVersions() {
         guard release.keepsRivals else { return }
         var successors: [RelationID?: RelationID] = [:]
@@ -242,7 +243,7 @@ package struct ReleaseExchange: Sendable {
             }
     }
 
-    /// Others may have changed the catalog since the release was planned.
+    /// Throws if the exchange is no longer possible, because others have changed the catalog since it was planned.
     private func check(_ pairs: [Pair], toNew: Bool, created: Set<RelationID>) throws(SQLError) {
         func refusal(_ reason: String, hint: String? = nil) -> SQLError {
             SQLError(

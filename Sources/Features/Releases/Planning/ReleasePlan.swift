@@ -30,7 +30,7 @@ package struct ReleasePlan: Sendable {
     package private(set) var notes: [String] = []
     /// Whether the release only adds relations, which can serve as soon as they are built.
     package private(set) var isDirect: Bool = false
-    /// Where the new versions are inactive, and what creates that schema.
+    /// The schema that holds the new versions while they are inactive, and the operations that create it.
     private var schema: String = ""
     private(set) var opening: [CatalogOperation] = []
     private var before: Catalog
@@ -38,7 +38,7 @@ package struct ReleasePlan: Sendable {
     private let connectors: [ConnectorDescription]
 
     /// - Parameters:
-    ///   - owner: of what is added.
+    ///   - owner: the owner of the relations that the release adds.
     ///   - limit: hides and refuses what the client may not use. It holds for the statements that the client has given.
     package init(
         _ draft: ReleaseDraft, _ catalog: Catalog, _ connectors: [ConnectorDescription], by act: Release.Act,
@@ -76,7 +76,8 @@ package struct ReleasePlan: Sendable {
         var waiting: [ReleaseChanges.Item] = changes.items.filter { $0.change != .dropped && $0.change != .renamed }
         let exclusions = Set(waiting.filter { $0.statement?.isExclusion == true }.map(\.name.text))
         while !waiting.isEmpty {
-            // What the draft has comes in its order. What follows comes as soon as it can.
+            // The draft's own statements are compiled in their order, and a dependent relation as soon as its inputs
+            // are.
             let open: Set<RelationID> = Set(waiting.compactMap(\.old?.id))
             // An expectation that keeps rows out comes before the readers of its relation.
             let exclusion: Int? = waiting.firstIndex {
@@ -110,7 +111,8 @@ package struct ReleasePlan: Sendable {
             && !changesConnections && release.terms?.findings == nil
     }
 
-    /// Alerts that the draft does not have follow the renames of columns. One that cannot is among the effects.
+    /// Adds new versions of the alerts outside the draft that use renamed columns. An alert that cannot follow the
+    /// rename is reported among the effects.
     private mutating func addAlerts(besides changes: ReleaseChanges) {
         var taken = Set(changes.items.map(\.name.text) + (changes.file?.relations ?? []))
         for version in versions where version.new.relation.schema?.lineage?.renamed.isEmpty == false {
@@ -134,7 +136,7 @@ package struct ReleasePlan: Sendable {
 
     private var changesConnections: Bool { release.terms?.connections.isEmpty == false }
 
-    /// A source that an earlier release has dropped and still keeps. The same statement brings it back.
+    /// Returns the source that an earlier release has dropped and still keeps, if `item` has the same statement.
     private func returning(_ item: ReleaseChanges.Item) -> Relation? {
         guard item.old == nil, let statement: ReleaseDraft.Statement = item.statement else { return nil }
         return before.releases.kept.filter { $0.state == .switched }.flatMap(\.members)
@@ -150,8 +152,8 @@ package struct ReleasePlan: Sendable {
             ? nil : "another release has staged these relations too, so this one has the schema \(schema)"
     }
 
-    /// Whether its file has other relations or rights than the one that it goes on from, no longer lists a spent id, or is a project
-    /// with another name.
+    /// Whether the stored record of the file must change: the file has other relations or rights than its last release,
+    /// no longer lists a spent id, or is a project with another name.
     package var changesFile: Bool {
         guard let file: Release.File = release.file else { return false }
         let name: PipelineName = PipelineName(stored: file.name)
@@ -175,7 +177,8 @@ package struct ReleasePlan: Sendable {
         prelude += operations
     }
 
-    /// Both versions use one connection, so it changes with the switch.
+    /// Notes the changed options of an existing connection. Both versions use one connection, so it changes at the
+    /// switch.
     private mutating func compareConnection(_ statement: ReleaseDraft.Statement) throws(SQLError) {
         var empty = Catalog()
         empty.mayLackStoredTables = true
@@ -332,7 +335,7 @@ package struct ReleasePlan: Sendable {
             let text: String =
                 "SELECT 1 FROM \(SQLText.typed(side)) AS \(SQLText.typed(relation.localName)) WHERE (\(condition)\n)"
             let bound: BoundStatement = try ReleaseDraft.Statement(text).bind(limit(after), [], subject: subject)
-            // Whoever switches runs it.
+            // The rule runs with the rights of whoever switches, so it must not read the node's own state.
             guard case .query(let plan, _) = bound, plan.readsSystem == true else { continue }
             throw SQLError(code: .featureNotSupported, message: "\(rule.text): a rule cannot read the node's own state")
         }
