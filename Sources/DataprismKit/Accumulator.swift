@@ -1,6 +1,7 @@
 internal import CPlugin
 
-/// The state of an aggregate for one group. The node keeps it instead of the group's rows.
+/// The running state of a plug-in's aggregate function for one group. The node keeps this state instead of the group's
+/// rows.
 ///
 /// ```swift
 /// struct SumOfSquares: ReversibleAccumulator {
@@ -16,9 +17,9 @@ internal import CPlugin
 /// Rows come in any order, so the result must not depend on it. A sum of `Double`s does, because of rounding: sum whole
 /// numbers, or write an ``AggregateFunction`` over all rows.
 public protocol Accumulator: Codable, SendableMetatype {
-    /// An ``SQLValue``. For several arguments, a tuple or a struct of such.
+    /// The type of the argument, an ``SQLValue``. For several arguments, use a tuple or a struct of ``SQLValue``s.
     associatedtype Input: SendableMetatype
-    /// What SQL gets for a group.
+    /// The type of the aggregate's result.
     associatedtype Result: SQLValue
 
     /// The state without rows.
@@ -31,9 +32,11 @@ public protocol Accumulator: Codable, SendableMetatype {
     func result() throws -> Result
 }
 
-/// An ``Accumulator`` that can take rows out again. For any other, the node keeps the rows of groups that can lose some.
+/// An ``Accumulator`` that can also remove rows. If an accumulator cannot, the node keeps the rows of each group that
+/// can lose rows.
 public protocol ReversibleAccumulator: Accumulator {
-    /// Exactly undoes ``Accumulator/add(_:)``. It may come first, so counts may be negative for a moment.
+    /// Exactly undoes ``Accumulator/add(_:)``. A removal may come before its addition, so counts may be negative for a
+    /// moment.
     mutating func remove(_ input: Input)
 }
 

@@ -1,6 +1,7 @@
 internal import CPlugin
 
-/// A column of a batch, without its type. ``SQLValue``s read themselves from it. It is valid only during its call.
+/// Reads a column that the node passes to a plug-in, in Arrow's memory layout. The reader does not know the column's
+/// type: each ``SQLValue`` reads itself from it. The reader is valid only during the node's call.
 public struct ColumnReader {
     /// The number of rows.
     public let count: Int
@@ -10,7 +11,7 @@ public struct ColumnReader {
     @usableFromInline let heap: UnsafeRawPointer?
     private let children: UnsafeRawPointer?
 
-    /// Its offset must be 0, as in all that a node gives.
+    /// The array's offset must be 0, which holds for all arrays that a node passes.
     init(_ array: ArrowArray) {
         count = Int(array.length)
         validity = array.null_count == 0 ? nil : array.buffers[0]

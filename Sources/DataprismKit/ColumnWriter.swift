@@ -1,6 +1,6 @@
 internal import CPlugin
 
-/// A column that is being made. ``SQLValue``s write themselves to it.
+/// Builds a column that a plug-in returns to the node, in Arrow's memory layout. Each ``SQLValue`` writes itself to it.
 public final class ColumnWriter {
     /// Bytes that grow at their end.
     @usableFromInline
@@ -85,7 +85,8 @@ public final class ColumnWriter {
         append(end: children[0].count)
     }
 
-    /// The node refuses a negative end, and then calls with fewer rows.
+    /// Appends a row's end offset. An offset beyond `Int32` becomes -1, which the node refuses before it calls with
+    /// fewer rows.
     private func append(end: Int) { append(plain: Int32(exactly: end) ?? -1) }
 
     @usableFromInline
@@ -117,7 +118,7 @@ public final class ColumnWriter {
         return array
     }
 
-    /// What an exported array points to.
+    /// Owns the memory that an exported array points to.
     private final class Owner {
         let writer: ColumnWriter
         let buffers: UnsafeMutablePointer<UnsafeRawPointer?> = .allocate(capacity: 3)

@@ -1,7 +1,10 @@
 internal import CPlugin
 
+// Adapts a plug-in's `Source` and `Sink` types to the C interface through which the node calls them. The C functions
+// here convert arguments, call the Swift connector, and report its results and errors to the node.
+
 extension PluginBuilder {
-    /// The type of a ``Source`` or a ``Sink``, or one that is both.
+    /// Lets a ``Plugin`` list a type that is a ``Source``, a ``Sink`` or both.
     public static func buildExpression(_ type: any Connector.Type) -> [any PluginItem] {
         var items: [any PluginItem] = []
         if type is any Source.Type { items.append(ConnectorItem(type: type, kind: DATAPRISM_SOURCE)) }
@@ -75,7 +78,7 @@ private struct ConnectorItem: PluginItem, Sendable {
 
 private func text(_ characters: UnsafePointer<CChar>?) -> String? { characters.map { String(cString: $0) } }
 
-/// What a handle points to.
+/// A connector that the node has opened. The handle of the C interface points to this object.
 private final class OpenConnector {
     var source: (any Source)?
     var sink: (any Sink)?

@@ -1,15 +1,18 @@
+// The public API with which a plug-in defines connectors: a `Source` brings messages from another system into a table,
+// and a `Sink` delivers a view's changes to another system.
+
 /// What a ``Source`` and a ``Sink`` have in common. List their types in a ``Plugin``, as `Lines.self`.
 ///
-/// A connector moves messages, and the option `format` of its table or sink says what these mean. Each value has a thread
-/// of its own, so its methods may block. They should return within some seconds.
+/// A connector moves messages, and the option `format` of its table or sink says what the messages mean. Each instance
+/// has a thread of its own, so its methods may block. They should return within some seconds.
 ///
-/// If a method throws, the node shows the error in the status, drops the value, and makes a new one after a delay.
+/// If a method throws, the node shows the error in the status, drops the instance, and makes a new one after a delay.
 public protocol Connector: SendableMetatype {
-    /// What `WITH (connector = '…')` calls it. A source and a sink may share a name.
+    /// The name by which `WITH (connector = '…')` selects the connector. A source and a sink may share a name.
     static var name: String { get }
     /// One sentence for `dataprism.functions`.
     static var help: String? { get }
-    /// What statements may say besides the options that all tables or sinks have.
+    /// The options that statements may give, besides the options that all tables or sinks have.
     static var options: [ConnectorOption] { get }
 
     /// Connects.
@@ -19,10 +22,10 @@ public protocol Connector: SendableMetatype {
 }
 
 extension Connector {
-    /// By default, there is none.
+    /// By default, a connector has no help text.
     public static var help: String? { nil }
 
-    /// By default, there are none.
+    /// By default, a connector has no options of its own.
     public static var options: [ConnectorOption] { [] }
 }
 
@@ -32,18 +35,18 @@ extension Connector {
 /// tasks. It appends a split's messages and the position behind them in one step. So after any failure, reading goes on
 /// without a gap or a repeat.
 public protocol Source: Connector {
-    /// The names of all splits. It is asked about once a second, so new ones may appear.
+    /// Returns the names of all splits. The node asks about once a second, so new splits may appear.
     mutating func splits() throws -> [String]
 
     /// The next messages of a split, up to about a megabyte. Return nil at once if there are none now.
     ///
-    /// It must take nothing away on the other side: the node may ask for the same position again.
+    /// Reading must not remove messages from the external system, because the node may ask for the same position again.
     ///
-    /// - Parameter position: that of the batch before. nil at first, and after a reset.
+    /// - Parameter position: the position of the previous batch. It is nil at first, and after a reset.
     mutating func read(_ split: String, after position: String?) throws -> SourceBatch?
 
-    /// All messages before this position are safely in the log, so the other side may forget them. It may be told of a
-    /// position twice. By default, it does nothing.
+    /// Reports that all messages before this position are safely in the log, so the external system may forget them.
+    /// The node may report a position twice. By default, this method does nothing.
     mutating func acknowledge(_ split: String, upTo position: String) throws
 }
 
@@ -54,7 +57,7 @@ extension Source {
 
 /// Some messages of a split.
 public struct SourceBatch: Sendable {
-    /// Each is one record in the table's format. One that cannot be read becomes a dead letter.
+    /// Each message is one record in the table's format. A message that cannot be read becomes a dead letter.
     public var messages: [[UInt8]]
     /// Where reading goes on. Later versions of the plug-in must understand it, too.
     public var position: String
@@ -95,9 +98,9 @@ public struct SinkBatch: Sendable {
         }
     }
 
-    /// No other batch of any sink has it. It consists of letters, digits, dots, dashes and underscores.
+    /// An id that no other batch of any sink has. It consists of letters, digits, dots, dashes and underscores.
     public var id: String
-    /// At least one.
+    /// The changes, of which there is at least one.
     public var changes: [Change]
 
     /// A batch for a test.
@@ -158,14 +161,14 @@ public struct ConnectorOptions: Sendable, ExpressibleByDictionaryLiteral {
     }
 }
 
-/// An error of a ``Connector`` that tells the node what to do. After any other error, it tries again.
+/// An error of a ``Connector`` that tells the node what to do. After any other error, the node tries again.
 public enum ConnectorError: Error, Hashable, CustomStringConvertible {
     /// The input or the target is not there, or a right is missing. The node tries again.
     case missing(String)
     /// Trying again cannot help, so somebody has to act.
     case final(String)
-    /// A sink's target has taken nothing of a batch, because of what a change holds. The node looks for that change with
-    /// smaller batches. The sink's option `on_error` says what becomes of it.
+    /// A sink's target has rejected a whole batch because of the content of one change. The node looks for that change
+    /// with smaller batches. The sink's option `on_error` says what becomes of the change.
     case refused(String)
 
     /// The message.

@@ -1,5 +1,9 @@
 internal import CPlugin
 
+// The public API with which a plug-in defines SQL functions: scalar functions (by row or by batch), table functions and
+// aggregates. Each type wraps a Swift closure, and derives the SQL signature from the closure's types. A *dead letter*
+// is a row that is set aside together with its error.
+
 /// A function that gives one value for each row.
 ///
 /// ```swift
@@ -11,7 +15,7 @@ internal import CPlugin
 /// If an argument is NULL and its type is not optional, the result is NULL without a call. A thrown error makes the row a
 /// dead letter.
 public struct ScalarFunction: PluginItem {
-    /// What the node is told of it.
+    /// The description of the function that the node loads.
     public let definition: ItemDefinition
 
     /// - Parameters:
@@ -39,10 +43,10 @@ public struct ScalarFunction: PluginItem {
 /// ColumnFunction("celsius") { (fahrenheit: Column<Double>) in fahrenheit.map { ($0 - 32) / 1.8 } }
 /// ```
 ///
-/// A row's result must not depend on the other rows. If it throws, the node calls it with parts of the batch, until it
-/// has found the rows that are dead letters.
+/// A row's result must not depend on the other rows. If the function throws, the node calls it with parts of the batch,
+/// until the node has found the rows that are dead letters.
 public struct ColumnFunction: PluginItem {
-    /// What the node is told of it.
+    /// The description of the function that the node loads.
     public let definition: ItemDefinition
 
     /// The parameters are those of a ``ScalarFunction``. `body` returns one value for each row.
@@ -74,7 +78,7 @@ public struct ColumnFunction: PluginItem {
 ///
 /// A row is a struct or a tuple of ``SQLValue``s, or one such value. A property `sensorID` is the column `sensor_id`.
 public struct TableFunction: PluginItem {
-    /// What the node is told of it.
+    /// The description of the function that the node loads.
     public let definition: ItemDefinition
 
     /// The parameters are those of a ``ScalarFunction``.
@@ -109,11 +113,12 @@ public struct TableFunction: PluginItem {
 /// AggregateFunction("spread") { (values: [Double]) in (values.max() ?? 0) - (values.min() ?? 0) }
 /// ```
 ///
-/// The node keeps each group's rows, and calls it with all of them whenever they change. They come in the order of the
-/// call's `ORDER BY`, and else in one that the log alone decides. So any pure function keeps the law. For large groups, write an
-/// ``Accumulator``. Rows with NULL for a type that is not optional are skipped. Without rows, the result is NULL.
+/// The node keeps each group's rows, and calls the function with all of them whenever they change. They come in the
+/// order of the call's `ORDER BY`, or else in an order that the log alone decides. So any pure function gives the same
+/// result in a replay. For large groups, write an ``Accumulator``. Rows with NULL for a type that is not optional are
+/// skipped. Without rows, the result is NULL.
 public struct AggregateFunction: PluginItem {
-    /// What the node is told of it.
+    /// The description of the function that the node loads.
     public let definition: ItemDefinition
 
     /// The parameters are those of a ``ScalarFunction``. `body` gets one array for each argument, all of one length.

@@ -30,7 +30,7 @@ public struct Plugin {
 
 /// A function, processor, source or sink that a ``Plugin`` lists.
 public protocol PluginItem {
-    /// What the node is told of it.
+    /// The description of the item that the node loads.
     var definition: ItemDefinition { get }
 }
 
@@ -63,7 +63,7 @@ public struct ItemDefinition: Sendable {
     var remove: Compute?
     /// Makes `DataprismItem.methods`.
     var methods: (@Sendable () -> UnsafeRawPointer)?
-    /// What these methods need: see ``of(_:)``.
+    /// The data that the functions in `methods` need. They find it through ``of(_:)``.
     var context: (any Sendable)?
 
     private final class Box {
@@ -108,13 +108,13 @@ struct Field: Sendable {
     }
 }
 
-/// One call of the node with a batch.
+/// One call from the node to a function, with a batch of rows.
 struct Call {
     private let call: UnsafeMutablePointer<DataprismCall>
-    /// Its children are the arguments.
+    /// The batch, whose child columns are the arguments.
     let input: ColumnReader
 
-    /// An error that `compute` throws is one of the whole batch.
+    /// Runs `compute` and hands its result to the node. An error that `compute` throws fails the whole batch.
     static func run(_ compute: ItemDefinition.Compute?, _ call: UnsafeMutablePointer<DataprismCall>?) {
         guard let compute, let call else { return }
         let own: Call = Call(call: call, input: ColumnReader(call.pointee.input.pointee))
@@ -138,7 +138,7 @@ struct Call {
         return (repeat next((each Value).self))
     }
 
-    /// A column with a value for each row. An error is one of that row.
+    /// Builds a column by calling `value` for each row. An error fails only its row.
     func map<Result: SQLValue>(_ value: (_ row: Int) throws -> Result) -> ColumnWriter {
         let column: ColumnWriter = ColumnWriter(Result.sqlType)
         for row in 0..<input.count {

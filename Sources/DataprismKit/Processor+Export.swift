@@ -1,7 +1,11 @@
 internal import CPlugin
 
+// Adapts a plug-in's `Processor`, which is stateful logic for each key, to the C interface through which the node calls
+// it. The node passes keys with their states and rows, and gets back the new states, wake-up times and emitted rows.
+
 extension Processor {
-    /// It is inlined into the plug-in, so that the loop over the rows is compiled for the processor's own types.
+    /// The description that the node loads. This property is inlined into the plug-in, so that the loop over the rows
+    /// is compiled for the processor's own types.
     @inlinable
     public var definition: ItemDefinition {
         ItemDefinition(processor: Self.self) { batch, inputs in
@@ -23,7 +27,7 @@ extension Processor {
     }
 }
 
-/// One call of the node with some keys.
+/// One call from the node to a processor, with the states and rows of several keys.
 @usableFromInline
 struct ProcessorBatch {
     private let pointer: UnsafeMutableRawPointer

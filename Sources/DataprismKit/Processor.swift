@@ -1,5 +1,5 @@
-/// Logic that follows each key through time. It gets the key's rows in the order of their event times, keeps a state,
-/// sets timers, and gives rows.
+/// Stateful logic that a plug-in runs separately for each key. A processor gets the key's rows in the order of their
+/// event times, keeps a state, sets timers, and emits rows.
 ///
 /// ```swift
 /// struct Silence: Processor {
@@ -25,13 +25,13 @@
 /// `last_level`.
 ///
 /// Both methods must be pure: no clock, no randomness, no I/O, and nothing that depends on the order of a `Set` or a
-/// `Dictionary`. They may run more than once for a row. If one throws, the row or the timer is a dead letter, and what it
-/// did to the state, the timers and the output is undone.
+/// `Dictionary`. They may run more than once for a row. If a method throws, the row or the timer becomes a dead letter,
+/// and the call's changes to the state, the timers and the output are undone.
 public protocol Processor: PluginItem, Sendable {
     /// A struct or a tuple of ``SQLValue``s, or one such value: the arguments after the time, in order. A row with NULL
     /// for a type that is not optional is a dead letter.
     associatedtype Input
-    /// What is kept for a key. It is fastest without strings, arrays and dictionaries.
+    /// The state that is kept for each key. A state without strings, arrays and dictionaries is fastest.
     associatedtype State: Codable & Sendable
     /// A struct or a tuple of ``SQLValue``s, or one such value. A property `sensorID` is the column `sensor_id`.
     associatedtype Output
@@ -39,9 +39,10 @@ public protocol Processor: PluginItem, Sendable {
     /// The time, the timers and the output of the present call.
     typealias Context = ProcessorContext<Output>
 
-    /// What SQL calls it: lower-case letters, digits and underscores.
+    /// The processor's name in SQL: lower-case letters, digits and underscores.
     static var name: String { get }
-    /// Raise it whenever the rows or the state's type may differ. Views are bound to it. The default is 1.
+    /// Raise the version whenever the rows or the state's type may differ. Views are bound to the version. The default
+    /// is 1.
     static var version: Int { get }
     /// One sentence for `dataprism.functions`.
     static var help: String? { get }
@@ -56,10 +57,10 @@ public protocol Processor: PluginItem, Sendable {
 }
 
 extension Processor {
-    /// By default, it is 1.
+    /// By default, the version is 1.
     public static var version: Int { 1 }
 
-    /// By default, there is none.
+    /// By default, a processor has no help text.
     public static var help: String? { nil }
 
     /// By default, nothing happens.

@@ -9,8 +9,8 @@
 /// }
 /// ```
 ///
-/// It runs the same code as a node does, and stores the state as bytes after each call. Keys know nothing of each other,
-/// so use one harness for each.
+/// The harness runs the same code as a node does, and stores the state as bytes after each call. Keys know nothing of
+/// each other, so use one harness for each key.
 public struct ProcessorHarness<Logic: Processor> {
     /// The key's state.
     public private(set) var state: Logic.State?
@@ -21,10 +21,10 @@ public struct ProcessorHarness<Logic: Processor> {
 
     private let logic: Logic
     private var stored: [UInt8] = []
-    /// The next row must not be earlier.
+    /// The earliest time that the next row may have.
     private var earliest: Int64 = .min
 
-    /// A key that has had no rows yet.
+    /// Creates a harness for a key that has had no rows yet.
     public init(_ processor: Logic) { logic = processor }
 
     /// Fires the timers before this time, and then passes a row. Returns the rows that all this gives.

@@ -1,7 +1,8 @@
-/// Takes keys through their rows and timers, one key after the other. A node and a ``ProcessorHarness`` both use it.
+/// Runs a ``Processor`` over the rows and due timers of one key after the other, and loads and stores each key's state.
+/// A node and a ``ProcessorHarness`` both use this type, so tests behave like production.
 ///
-/// A key's bytes are empty, or begin with one that has twice the number of timers, plus 1 if a state follows them. From
-/// 127 timers on, their number is in four more bytes.
+/// A key's stored bytes are empty, or begin with a byte that holds twice the number of timers, plus 1 if a state
+/// follows the timers. From 127 timers on, their number is in four more bytes.
 @usableFromInline
 struct ProcessorRun<Logic: Processor> {
     /// A row or a timer that has failed.
@@ -9,11 +10,12 @@ struct ProcessorRun<Logic: Processor> {
 
     @usableFromInline let logic: Logic
     @usableFromInline var context: Logic.Context = Logic.Context()
-    /// What the last key keeps.
+    /// The encoded timers and state of the key that ran last.
     @usableFromInline var bytes: [UInt8] = []
-    /// Those of the last key.
+    /// The failures of the key that ran last.
     @usableFromInline var failures: [Failure] = []
-    /// So many more timers may fire. After that, each key stops when one has, so that the output stays small.
+    /// How many more timers may fire in this call. After that, each key stops after one timer, so that the output stays
+    /// small.
     @usableFromInline var timersLeft: Int = 8192
 
     @inlinable
@@ -23,7 +25,8 @@ struct ProcessorRun<Logic: Processor> {
     @inlinable
     var wake: Int64 { context.agenda.last ?? .max }
 
-    /// Returns the first of the `rows` that the key has not taken.
+    /// Runs one key through its rows and due timers. Returns the index of the first of `rows` that the key has not
+    /// taken.
     @inlinable
     mutating func advance(
         _ stored: UnsafeRawBufferPointer, _ inputs: [Logic.Input], _ times: UnsafeBufferPointer<Int64>,
@@ -36,7 +39,8 @@ struct ProcessorRun<Logic: Processor> {
         do {
             next = try steps(&state, inputs, times, rows: rows, until: until, isCareful: false)
         } catch {
-            // A copy before each row would cost much if the state has arrays. So only a key that fails pays for it.
+            // Run the key again, and copy the state before each step so that a failed step can be undone. Such copies
+            // are expensive if the state has arrays, so only a key that fails pays for them.
             context.keepRows(given)
             state = try load(stored)
             next = try steps(&state, inputs, times, rows: rows, until: until, isCareful: true)
@@ -45,7 +49,8 @@ struct ProcessorRun<Logic: Processor> {
         return next
     }
 
-    /// It throws only if it is not careful.
+    /// Passes rows and timers to the processor in time order. With `isCareful`, a failure is recorded instead of
+    /// thrown.
     @inlinable
     mutating func steps(
         _ state: inout Logic.State?, _ inputs: [Logic.Input], _ times: UnsafeBufferPointer<Int64>, rows: Range<Int>,

@@ -1,6 +1,7 @@
 @_spi(Reflection) import Swift
 
-/// The columns of a row type: the stored properties of a struct, the elements of a tuple, or one ``SQLValue``.
+/// Maps a plug-in's row type to columns, by reflection. The columns are the stored properties of a struct, the elements
+/// of a tuple, or one ``SQLValue``.
 ///
 /// A property `sensorID` is the column `sensor_id`. Rows are converted column by column.
 struct RowLayout<Row>: Sendable {
@@ -11,7 +12,7 @@ struct RowLayout<Row>: Sendable {
     }
 
     private var properties: [Property] = []
-    /// One that is not an ``SQLValue`` has a type that the node refuses, with its name.
+    /// The columns. A property that is not an ``SQLValue`` gets a made-up SQL type, which the node refuses by name.
     private(set) var fields: [Field] = []
 
     init() {
@@ -60,12 +61,13 @@ struct RowLayout<Row>: Sendable {
         }
     }
 
-    /// Reads the columns of a batch from `first` on. Only those with an optional type may have NULLs.
+    /// Reads rows from the columns of a batch, from column `first` on. Only columns with an optional type may have
+    /// NULLs.
     func read(_ batch: ColumnReader, from first: Int = 0) -> [Row] {
         read(count: batch.count) { batch.child(first + $0) }
     }
 
-    /// `column` gives that of each property.
+    /// Reads `total` rows. `column` returns the column for the property at an index.
     func read(count total: Int, _ column: (Int) -> ColumnReader) -> [Row] {
         [Row](unsafeUninitializedCapacity: total) { rows, count in
             guard let start: UnsafeMutableRawPointer = UnsafeMutableRawPointer(rows.baseAddress) else { return }

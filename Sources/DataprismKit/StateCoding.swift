@@ -1,6 +1,7 @@
-/// Turns a state into bytes, and back. Only the same version of the same item reads them.
+/// Encodes the state of a processor or an accumulator as bytes for the node to store, and decodes it. Only the same
+/// version of the same processor or accumulator reads these bytes.
 ///
-/// A value without references is its own bytes. Others go through `Codable`.
+/// A value without references is stored as its raw bytes. Other values go through `Codable`.
 @usableFromInline
 enum StateCoding {
     @inlinable
@@ -95,7 +96,8 @@ final class StateTree {
 
     // MARK: Bytes
 
-    /// A number whose two lowest bits say what follows: nothing (nil), bytes, children, or keys and then children.
+    /// Appends the tree, beginning with a number whose two lowest bits say what follows: nothing (nil), bytes,
+    /// children, or keys and then children.
     func append(to target: inout [UInt8]) {
         let kind: Int = isNil ? 0 : children.isEmpty ? 1 : keys.isEmpty ? 2 : 3
         Self.append((kind < 2 ? bytes.count : children.count) << 2 | kind, to: &target)
@@ -121,7 +123,7 @@ final class StateTree {
         for _ in 0..<count { children.append(try StateTree(&rest)) }
     }
 
-    /// Seven bits in each byte, the lowest first.
+    /// Appends a varint: seven bits in each byte, the lowest first.
     private static func append(_ number: Int, to target: inout [UInt8]) {
         target.append(UInt8(number & 127) | (number > 127 ? 128 : 0))
         if number > 127 { append(number >> 7, to: &target) }

@@ -1,3 +1,6 @@
+// The `Encoder` and `Decoder` with which `StateCoding` stores a plug-in's `Codable` state. They convert between the
+// state and a `StateTree`, which has a compact binary form.
+
 /// Writes a value into a ``StateTree``.
 struct StateEncoder: Encoder, SingleValueEncodingContainer {
     let tree: StateTree
@@ -67,7 +70,7 @@ struct StateDecoder: Decoder, SingleValueDecodingContainer {
 
     private struct Keyed<Key: CodingKey>: KeyedDecodingContainerProtocol {
         private let tree: StateTree
-        /// Only for many keys, as of a dictionary.
+        /// An index of the keys. It is built only if there are many keys, as in a dictionary.
         private let places: [String: Int]?
 
         init(_ tree: StateTree) {

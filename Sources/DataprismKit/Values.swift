@@ -1,3 +1,5 @@
+// The Swift types with which plug-ins take and return SQL's timestamps, dates, intervals, uuids, numerics and JSON.
+
 /// A moment: SQL's `timestamptz`. Add and subtract `Duration`s: `time + .seconds(60)`.
 public struct Timestamp: PlainSQLValue, Hashable, Comparable, Codable, Sendable {
     /// The type that it has in SQL.
@@ -114,7 +116,7 @@ public struct ExactNumber: SQLValue, Hashable, Codable, Sendable {
     /// The type that it has in SQL.
     public static var sqlType: SQLType { SQLType("numeric", .bytes) }
 
-    /// Such as `12.50`. A result that is not a number is an error of its row.
+    /// The number as text, such as `12.50`. If a function returns a text that is not a number, its row fails.
     public var text: String
 
     /// The number with these digits.
@@ -132,7 +134,7 @@ public struct JSON: SQLValue, Hashable, Codable, Sendable {
     /// The type that it has in SQL.
     public static var sqlType: SQLType { SQLType("jsonb", .bytes) }
 
-    /// A result that is not JSON is an error of its row.
+    /// The JSON text. If a function returns a text that is not JSON, its row fails.
     public var text: String
 
     /// The value that this text describes.
