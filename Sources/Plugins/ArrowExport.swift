@@ -2,10 +2,12 @@ internal import CPlugin
 internal import Dataflow
 internal import Lake
 
+// Passes Dataprism's columns to plug-ins, which take their input as arrays of Arrow's C data interface.
+
 /// A column that a plug-in gets.
 struct ArrowInput {
     var column: Column
-    /// Set if each row is a list of the column's values: where each list ends.
+    /// If each row is a list of the column's values, the index at which each list ends. Otherwise nil.
     var ends: [Int]?
 
     init(_ column: Column, ends: [Int]? = nil) { (self.column, self.ends) = (column, ends) }
@@ -24,7 +26,7 @@ struct ArrowInput {
 
 /// Converts columns to Arrow arrays for a plug-in. An array shares its column's memory if both have the same layout.
 enum ArrowExport {
-    /// A struct array. Its `release` must be called.
+    /// Returns the inputs as one struct array. The caller must call its `release`.
     static func batch(_ inputs: [ArrowInput], count: Int) -> ArrowArray {
         let children: [ArrowArray] = inputs.map { input in
             input.ends.map { list(of: input.column, ends: $0, validity: nil) } ?? array(input.column)
@@ -60,7 +62,8 @@ enum ArrowExport {
         }
     }
 
-    /// Hours beyond the range of nanoseconds become days.
+    /// Converts an interval's time to nanoseconds, as Arrow needs. A time that is too long for that is moved into the
+    /// days.
     private static func withNanoseconds(_ span: Interval) -> Interval {
         let days: Int64 =
             span.microseconds.magnitude > Int64.max / 1_000 ? span.microseconds / Timestamp.microsecondsPerDay : 0
@@ -100,7 +103,7 @@ enum ArrowExport {
         return array
     }
 
-    /// What an array points to. A plug-in may move a child out, so each has its own.
+    /// Owns the memory that an array points to. A plug-in may move a child array out, so each child has its own owner.
     private final class Owner {
         private let buffers: [ColumnBuffer?]
         let pointers: UnsafeMutablePointer<UnsafeRawPointer?> = .allocate(capacity: 3)
@@ -127,7 +130,7 @@ enum ArrowExport {
 }
 
 extension Column {
-    /// A column of the same type. `change` also gets what lies in rows that are NULL.
+    /// Maps the values to a column of the same type. `change` is also called for the undefined values of NULL rows.
     func mapped<Value: FixedWidthValue>(_ change: (Value) -> Value) -> Column {
         withValues(as: Value.self) { values in
             Column(type: type, count: count, validity: validity) { (out: UnsafeMutableBufferPointer<Value>) in

@@ -4,7 +4,7 @@ internal import Dataflow
 /// How the values of an SQL type are represented in Arrow when they pass between a node and a plug-in.
 /// `dataprism_plugin.h` has the same table.
 enum ArrowForm {
-    /// The first two have the layout of a column.
+    /// `plain` and `bytes` have the same layout as a ``Column``, so they need no conversion.
     case plain
     case bytes
     case bits

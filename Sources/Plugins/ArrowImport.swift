@@ -4,7 +4,7 @@ internal import Dataflow
 /// Converts an Arrow array that a plug-in has made to columns. The columns share the array's memory where they can, and
 /// the array is released with the last of them.
 ///
-/// It checks all that can be checked, so that no operator ever sees a value that its type does not have.
+/// The import checks all that can be checked, so that no operator ever sees a value that is invalid for its type.
 final class ArrowImport {
     private var root: ArrowArray
 
@@ -13,7 +13,8 @@ final class ArrowImport {
 
     deinit { if let release = root.release { release(&root) } }
 
-    /// The array as one column. `errors` gets the rows whose values the type does not have, and these are NULL.
+    /// Returns the array as one column. A row whose value is invalid for the type is added to `errors`, and becomes
+    /// NULL.
     func column(_ type: DataType, _ errors: inout [RowError]) throws(RowFailure) -> Column {
         try column(root, 0..<Self.rows(of: root).count, type, &errors)
     }
@@ -48,7 +49,7 @@ final class ArrowImport {
         return found
     }
 
-    /// The rows `wanted` count from the array's own offset.
+    /// Converts the rows `wanted`, which are counted from the array's own offset.
     private func column(_ array: ArrowArray, _ wanted: Range<Int>, _ type: DataType, _ errors: inout [RowError])
         throws(RowFailure) -> Column
     {

@@ -23,7 +23,7 @@ final class EarlierResults: Sendable {
         return (0..<count).map { keys.hash(at: $0) }
     }
 
-    /// Notes the results. Returns false if the same arguments have had another.
+    /// Remembers the results. Returns false if the same arguments have given a different result before.
     func agree(with results: Column, of arguments: [Column]) -> Bool {
         let count: Int = min(results.count, Self.rowsMax)
         let pairs: [(arguments: UInt64, result: UInt64)] = zip(

@@ -9,14 +9,14 @@ struct PluginConnector: ConnectorKind {
     private let parts: [PluginTransport]
     private let secrets: Secrets
 
-    /// A check reads so many splits at most.
+    /// The most splits from which a check of the connector reads samples.
     private static let probedSplitsMax: Int = 16
 
     init(_ parts: [PluginTransport], secrets: Secrets) {
         (description, self.parts, self.secrets) = (Self.description(parts), parts, secrets)
     }
 
-    /// There is at least one part.
+    /// Describes the connector and its options. `parts` must not be empty.
     static func description(_ parts: [PluginTransport]) -> ConnectorDescription {
         var description: ConnectorDescription = ConnectorDescription(name: parts[0].signature.name)
         for part in parts {

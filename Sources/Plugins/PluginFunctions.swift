@@ -2,7 +2,8 @@ internal import Dataflow
 
 /// Wraps a plug-in's functions in the types that the dataflow's operators call.
 extension PluginItem {
-    /// The rows in which no argument is NULL that must not be.
+    /// Returns the rows for which the function can be called: those without NULL in an argument that does not take
+    /// NULL.
     func callable(_ arguments: [Column]) -> Validity? {
         zip(arguments, signature.arguments).reduce(nil) { $1.1.takesNull ? $0 : Validity.and($0, $1.0.validity) }
     }
@@ -32,7 +33,8 @@ extension PluginItem {
     }
 }
 
-/// The planner has taken out the rows with a NULL that it must not get.
+/// A plug-in's aggregate function. The planner has already removed the rows with a NULL that the aggregate does not
+/// take.
 struct LoadedAggregate: PluginAggregate {
     private let compute: PluginRoutine
     private let add: PluginRoutine?

@@ -2,17 +2,16 @@ internal import Actors
 internal import CPlugin
 internal import Dataflow
 
-/// An item of a loaded plug-in.
-// SAFETY: the interface says that an item never changes, and that many threads may call it at once.
 /// One thing that a loaded plug-in provides, such as a function, a processor, a source or a sink.
+// SAFETY: the interface says that an item never changes, and that many threads may call it at once.
 struct PluginItem: @unchecked Sendable {
     /// The item in its shared library. It is nil for an item in Python.
     let pointer: UnsafePointer<DataprismItem>?
     let signature: PluginSignature
-    /// The processes that run it, and its number there. nil in such a process.
+    /// The host processes that run the item, which know it by `number`. Inside a host process, this is nil.
     let pool: HostPool?
     let number: Int
-    /// Whether an aggregate has these methods.
+    /// Whether an aggregate has the methods `add` and `remove`.
     let adds: Bool
     let removes: Bool
     /// A digest of the item's code, if it is written in Python.
@@ -20,11 +19,12 @@ struct PluginItem: @unchecked Sendable {
     /// How many seconds a call may go without progress.
     var timeout: Double = .infinity
 
-    /// nil if the call must go to another process. A library runs in the node only for views, whose traps are dealt with.
+    /// The item to call in this process, or nil if the call must go to a host process. A library runs inside the node
+    /// only for views, because the node deals with crashes of views.
     var local: UnsafePointer<DataprismItem>? { pool == nil || ExternalWork.isForView ? pointer : nil }
 
-    /// Calls it in another process. If that gives no answer, the views that need it are suspended: a dead letter would
-    /// depend on luck.
+    /// Calls the item in a host process. If the process gives no answer, the views that need the item are suspended. A
+    /// dead letter would be wrong, because it would depend on luck and not on the row.
     func ask<Answer>(_ message: HostMessage, _ read: (inout HostReader, HostNote) throws(RowFailure) -> Answer)
         throws(RowFailure) -> Answer
     {

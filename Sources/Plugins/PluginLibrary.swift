@@ -21,12 +21,13 @@ package enum PluginLibrary {
     /// A digest of the code of each Python item, by the item's key.
     package static var digests: [String: Int] { loadedDigests.withLock { $0 } }
 
-    /// Adds their items to the ``PluginRegistry``. A path is a file that ends with `.so` or `.py`, or a folder of such.
+    /// Loads plug-ins, and adds their items to the ``PluginRegistry``. A path is a file that ends with `.so` or `.py`,
+    /// or a folder of such files.
     package static func load(_ paths: [String], _ settings: HostSettings) throws(PluginFailure) {
         var known: [PluginSignature] = []
         for path in paths {
             let files: [String] = try files(at: path)
-            // The others may be libraries that these need.
+            // One plug-in for each path is enough, because the other files may be libraries that the plug-in needs.
             var found: Bool = files.allSatisfy { $0.hasSuffix(".py") && $0 != path && $0 != "./" + path }
             for file in files {
                 let entries: [PluginRegistry.Entry]? = try entries(of: file, settings, beside: &known)
@@ -95,7 +96,7 @@ package enum PluginLibrary {
                 + (lacksSwift ? ". Link Swift's runtime into it, as the package of `dataprism new plugin` does" : ""))
     }
 
-    /// The items of a file that are not known yet. nil if it is no plug-in.
+    /// Returns the items of a file that are not in `known` yet, or nil if the file is not a plug-in.
     private static func entries(of file: String, _ settings: HostSettings, beside known: inout [PluginSignature])
         throws(PluginFailure) -> [PluginRegistry.Entry]?
     {

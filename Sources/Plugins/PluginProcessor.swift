@@ -1,7 +1,8 @@
 internal import CPlugin
 internal import Dataflow
 
-/// A processor of a plug-in. It checks each answer, so that a faulty plug-in cannot mislead the operator.
+/// Calls a plug-in's processor, which is stateful logic for each key, on behalf of the dataflow's operator. It checks
+/// each answer, so that a faulty plug-in cannot mislead the operator.
 // SAFETY: the interface says that many threads may call it at once.
 struct PluginProcessor: KeyedProcessor, @unchecked Sendable {
     private typealias Call = UnsafeMutablePointer<DataprismProcessorCall>
@@ -10,7 +11,7 @@ struct PluginProcessor: KeyedProcessor, @unchecked Sendable {
 
     private static let messageBytesMax: Int = 2_000
 
-    /// What the plug-in tells during a call.
+    /// Collects what the plug-in reports through its callbacks during a call.
     private final class CallOutput {
         let states: ColumnBuilder
         var wakes: [Int64] = []
@@ -52,7 +53,7 @@ struct PluginProcessor: KeyedProcessor, @unchecked Sendable {
     func run(_ call: ProcessorCall) throws(RowFailure) -> ProcessorAnswer {
         let answer: ProcessorAnswer = try answer(call)
         guard PluginPurity.isChecked else { return answer }
-        // States may differ in bytes that mean nothing.
+        // The states are not compared, because equal states may differ in bytes that mean nothing.
         let again: ProcessorAnswer = try self.answer(call)
         if again.keys != answer.keys || again.times != answer.times || again.wakes != answer.wakes
             || again.failures.map(\.row) != answer.failures.map(\.row)
@@ -179,7 +180,8 @@ struct PluginProcessor: KeyedProcessor, @unchecked Sendable {
         return call.times.withValues(as: Int64.self) { $0[Int(call.ends[key]) - 1] }
     }
 
-    /// A row with a value that its type does not have becomes a dead letter.
+    /// Checks the emitted rows, and adds them to `answer`. A row with a value that is invalid for its type becomes a
+    /// dead letter.
     private func take(_ made: Outcome, of call: ProcessorCall, into answer: inout ProcessorAnswer)
         throws(RowFailure)
     {

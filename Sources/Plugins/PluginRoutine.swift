@@ -2,18 +2,18 @@ internal import Actors
 internal import CPlugin
 internal import Dataflow
 
-/// One of an item's functions from a batch to a batch.
-// SAFETY: the same as for the item.
-/// Calls one function of a ``PluginItem`` that takes a batch of rows and returns a batch.
+/// Calls one function of a ``PluginItem`` that takes a batch of rows and returns a batch. The call runs in this process
+/// or in a host process. The routine checks the result, and finds the rows that are to blame for an error.
+// SAFETY: an item never changes, and many threads may call it at once. See `PluginItem`.
 struct PluginRoutine: @unchecked Sendable {
     enum Method: Int { case compute, add, remove }
 
-    /// What a call has given. Its errors name rows of the input, and `invalid` names rows of the output.
+    /// The result of a call. `errors` names rows of the input, and `invalid` names rows of the output.
     struct Answer: Sendable {
         var columns: [Column]
         var errors: [RowError] = []
         var invalid: [RowError] = []
-        /// How long a service has asked to be left alone.
+        /// How long an external service has asked the caller to wait before the next call.
         var wait: Duration?
     }
 
@@ -25,7 +25,7 @@ struct PluginRoutine: @unchecked Sendable {
     private let output: BorrowedSchema
     private let types: [DataType]
     private let givesBatch: Bool
-    /// nil unless it is a function of single rows.
+    /// Remembers results, to detect a function that is not pure. Only scalar functions have it.
     private let earlier: EarlierResults?
 
     /// How many rows of each batch a check of purity computes again.
@@ -57,7 +57,8 @@ struct PluginRoutine: @unchecked Sendable {
         var all: [RowError] = []
     }
 
-    /// One call. It throws what the plug-in says of the whole batch. Messages do not name the item yet: see ``named(_:)``.
+    /// Makes one call. Throws if the plug-in fails the whole batch. Messages do not name the item yet: see
+    /// ``named(_:)``.
     func call(_ inputs: [ArrowInput], count: Int) throws(RowFailure) -> Answer {
         guard let local: UnsafePointer<DataprismItem> = item.local else { return try ask(inputs, count: count) }
         let arrays: UnsafeMutablePointer<ArrowArray> = .allocate(capacity: 2)
@@ -106,7 +107,7 @@ struct PluginRoutine: @unchecked Sendable {
         }
     }
 
-    /// The other side of that.
+    /// Answers a message that `ask` has sent. This runs in a host process.
     func serve(_ request: inout HostReader) throws(RowFailure) -> HostMessage {
         var (inputs, none): ([ArrowInput], [RowError]) = ([], [])
         for (type, isList) in parts {
@@ -154,7 +155,8 @@ struct PluginRoutine: @unchecked Sendable {
         return TableFunction.Rows(inputs: origins, columns: Array(answer.columns.dropFirst()))
     }
 
-    /// Leaves out the rows that are not wanted. Returns the others too, or nil if that is all.
+    /// Calls the function for the wanted rows only. Also returns the indices of these rows, or nil if all rows are
+    /// wanted.
     private func answer(_ all: [ArrowInput], count: Int, wanted: Validity?, checks: Bool) -> ([Int32]?, Answer) {
         var rows: [Int32]?
         if let wanted, wanted.nullCount > 0 { rows = (0..<Int32(count)).filter { wanted.isValid(Int($0)) } }
@@ -190,7 +192,8 @@ struct PluginRoutine: @unchecked Sendable {
         }
     }
 
-    /// The answer for these rows of the input, with one error at most for each, and with their numbers in the whole.
+    /// Validates the answer for these rows of the input. The result has at most one error for each row, and its row
+    /// numbers refer to the whole input.
     func settled(_ given: Answer, _ rows: Range<Int>) throws(RowFailure) -> Answer {
         var answer: Answer = given
         let first: Column = answer.columns[0]
@@ -235,7 +238,7 @@ struct PluginRoutine: @unchecked Sendable {
         }
     }
 
-    /// A call in another process costs so much that this check does not count.
+    /// Checks purity against earlier results. This is cheap compared with a call to another process.
     private func compare(_ results: Column, of arguments: [Column], with earlier: EarlierResults) {
         var isSame: Bool = earlier.agree(with: results, of: arguments)
         if isSame, let sample: [Column] = earlier.dueSample(),
@@ -246,7 +249,7 @@ struct PluginRoutine: @unchecked Sendable {
         if !isSame { noteImpure() }
     }
 
-    /// Says that two calls have not given the same.
+    /// Reports that the function has given two results for the same arguments.
     func noteImpure() { PluginPurity.note(item.signature.key, finding: "it gave two results for the same arguments") }
 
     /// Whether the rows of `first` from `start` on are those of `second`.

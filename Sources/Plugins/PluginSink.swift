@@ -5,8 +5,8 @@ internal import Dataflow
 internal import Log
 internal import Reading
 
-/// Gives each batch to a plug-in's sink, in slices. A slice that comes again, even after a crash, has the same changes and
-/// the same id. No other changes get that id.
+/// Delivers a view's changes to a plug-in's sink, each batch in slices. A slice that is sent again, even after a crash,
+/// has the same changes and the same id, so the plug-in can skip it. No other changes get that id.
 actor PluginSink: SinkTarget {
     private let sink: SinkDefinition
     private let context: SinkContext
@@ -35,7 +35,7 @@ actor PluginSink: SinkTarget {
         return last == nil
     }
 
-    /// The note has the number of slices, and a random text for their ids.
+    /// Returns the note that is stored with the batch: the number of slices, and a random text for their ids.
     func prepare(_ batch: SinkBatch) -> String? {
         let count: Int = max(SinkText.sliceCount(batch.rowCount, rowsMax: rowsMax), batch.byteCount / Self.bytesMax)
         return batch.record.note ?? "\(count),\(String(UInt128.random(in: 0..<1 << 96), radix: 36))"

@@ -4,7 +4,9 @@ internal import Dataflow
 internal import Log
 internal import Reading
 
-/// Reads the splits of a plug-in's source in turn. Each split is an origin, and its name decides its task.
+/// Runs a plug-in's source: it polls the source's *splits*, which are ordered parts such as files or partitions, and
+/// appends their messages and positions to the log. Each split counts as an ``Origin`` for the watermark, and its name
+/// decides which task reads it.
 struct PluginSource: SplitSource {
     let table: FedTable
     let transport: PluginTransport
@@ -15,17 +17,17 @@ struct PluginSource: SplitSource {
         let name: String
         var position: String?
         var hasEnded: Bool = false
-        /// What the plug-in knows to be in the log.
+        /// The last position that was acknowledged to the plug-in.
         var acknowledged: String?
-        /// Since when it has had no messages. nil once the log says that it is idle.
+        /// The time since which the split has had no messages. It is nil once the log marks the split as idle.
         var silentSince: ContinuousClock.Instant? = .now
-        /// Whether this run has said that it begins.
+        /// Whether this run has appended the marker for the split's beginning.
         var hasBegun: Bool = false
         var waiting: Int64?
 
         var origin: Origin { Origin(name: name) }
 
-        /// A byte that says whether it has ended, and the plug-in's position.
+        /// The stored form: a byte that says whether the split has ended, followed by the plug-in's position.
         var stored: [UInt8] { [hasEnded ? 1 : 0] + (position ?? "").utf8 }
 
         init(_ name: String, stored: [UInt8]?) {
@@ -35,10 +37,10 @@ struct PluginSource: SplitSource {
         }
     }
 
-    /// Before the names of splits, so that none is taken for one of the task's own.
+    /// The prefix for the keys of splits' positions, which keeps them apart from the task's own keys.
     private static let prefix: String = "split "
     private static let (listing, syncing): (Duration, Duration) = (.seconds(1), .milliseconds(200))
-    /// While there are no messages, the pauses grow from the first to the second.
+    /// The shortest and the longest pause between polls. The pause doubles while there are no messages.
     private static let pauses: ClosedRange<Duration> = .milliseconds(5)...(.milliseconds(200))
 
     func run(_ task: SourceTask) async throws(ConnectorError) {
@@ -69,8 +71,8 @@ struct PluginSource: SplitSource {
         }
     }
 
-    /// The splits that this task has now. One that has gone no longer holds the watermark back. If it had ended, its
-    /// position goes too.
+    /// Returns the splits that this task now owns. A split that has disappeared no longer holds the watermark back. If
+    /// that split had ended, its stored position is removed too.
     private func listed(_ link: PluginLink, known: [Split], _ task: SourceTask) async throws(ConnectorError) -> [Split]
     {
         let names: [String] = try link.splits()

@@ -4,7 +4,8 @@ internal import Connectors
 internal import Dataflow
 internal import Reading
 
-/// A source or a sink of a plug-in, as it describes itself.
+/// A source or a sink of a plug-in, with the C methods and the options that it declares. ``PluginLink`` opens and calls
+/// it.
 // SAFETY: an item and its methods never change, and `open` may be called on any thread.
 struct PluginTransport: ConnectorMaker, @unchecked Sendable {
     let signature: PluginSignature
@@ -53,7 +54,8 @@ struct PluginTransport: ConnectorMaker, @unchecked Sendable {
         }
     }
 
-    /// The newest source and the newest sink of a name are one connector. The first of them makes it.
+    /// The newest source and the newest sink of a name form one connector. Only the first of the two returns the
+    /// connector.
     func connector(secrets: Secrets) -> (any ConnectorKind)? {
         let parts: [PluginTransport] = [PluginSignature.Kind.source, .sink].compactMap {
             PluginRegistry.candidates(named: signature.name, kind: $0).first?.body as? PluginTransport
@@ -64,7 +66,7 @@ struct PluginTransport: ConnectorMaker, @unchecked Sendable {
 
 /// An open source or sink. Only one thread may use it, and that thread may block.
 final class PluginLink {
-    /// What a call has told.
+    /// Collects what the plug-in reports through its callbacks during a call.
     final class Reply {
         fileprivate var failure: Failure?
         /// Splits, or messages.
@@ -76,7 +78,7 @@ final class PluginLink {
 
     struct Failure: Error {
         var error: ConnectorError
-        /// Whether it blames one of the changes.
+        /// Whether the target has refused the batch because of one of its changes.
         var isRefusal: Bool = false
     }
 

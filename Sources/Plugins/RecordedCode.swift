@@ -27,7 +27,7 @@ struct RecordedCode: FunctionClient {
         return all
     }
 
-    /// The code of an error in Python may be 38 and a status of HTTP.
+    /// A Python error may have the code 38 followed by an HTTP status, such as 38429. Other errors count as temporary.
     private static func failure(_ code: SQLState, _ message: String, wait: Duration?) -> CallFailure {
         guard let status = Int(code.text).map({ $0 - 38_000 }), (300...599).contains(status) else {
             return CallFailure(.passing, message)

@@ -94,7 +94,7 @@ struct HostReader {
         Array(UnsafeBufferPointer(start: try take(count * 8).assumingMemoryBound(to: Int.self), count: count))
     }
 
-    /// `invalid` gets the rows whose values the types do not have.
+    /// Reads one column for each type. Rows whose values are invalid for their type are added to `invalid`.
     mutating func columns(_ types: [DataType], _ invalid: inout [RowError]) throws(RowFailure) -> [Column] {
         var columns: [Column] = []
         for type in types { columns.append(try ArrowImport(try array(type)).column(type, &invalid)) }
@@ -128,7 +128,7 @@ struct HostReader {
     }
 }
 
-/// The note of an answer.
+/// The JSON part of a host's answer, which lists the rows that have failed.
 struct HostNote: Codable {
     /// The failure of one row, as a plug-in reports it with `fail` of the C interface.
     struct Failure: Codable {
@@ -155,7 +155,7 @@ extension HostNote.Failure {
 extension RowFailure {
     static func ofHost(_ message: String) -> RowFailure { RowFailure(.ioError, message) }
 
-    /// Whether no row is to blame: the process has ended, or nobody waits for it.
+    /// Whether the host process has failed or the call was cancelled, so that no row is to blame.
     var isOfHost: Bool { code == .ioError || code == .queryCanceled }
 }
 

@@ -3,6 +3,9 @@ internal import Dataflow
 internal import Foundation
 internal import Synchronization
 
+// Manages the child processes, called *hosts*, in which plug-ins run apart from the node. Python plug-ins always run in
+// hosts, and shared libraries do so for queries.
+
 /// The operator's settings for the processes that run plug-ins.
 package struct HostSettings: Sendable, Equatable {
     /// An interpreter, or a virtual environment.
@@ -23,10 +26,10 @@ final class HostPool: Sendable {
     private let bytesMax: Int
     /// The idle processes. The most recently used one is last.
     private let idle: Mutex<[(process: HostProcess, since: Int64)]> = Mutex([])
-    /// Each query that calls holds one. Views and recorded functions have their own bounds.
+    /// The slots that limit concurrent calls from queries. Views and recorded functions have their own limits.
     private let places: [NSLock] = (0..<8).map { _ in NSLock() }
 
-    /// Seconds for loading the plug-in. It may fetch a model.
+    /// The time limit for loading the plug-in, in seconds. It is long because the plug-in may fetch a model.
     private static let startLimit: Double = 300
     private static let triesMax: Int = 3
     /// Nanoseconds after which a process that is not needed ends, unless it is the last.
@@ -69,7 +72,8 @@ final class HostPool: Sendable {
         }
     }
 
-    /// A process that was killed, or has leaked, is replaced. That repeats the call, unless it `isOnce`.
+    /// Sends a message to a process, and returns the answer. If the process ends or uses too much memory, the call is
+    /// repeated in a new process, unless `isOnce` is set.
     func call(_ message: HostMessage, limit: Double, isOnce: Bool = false) throws(RowFailure) -> HostReader {
         var place: NSLock?
         while !isOnce, !ExternalWork.isForView, place == nil {

@@ -3,13 +3,12 @@ internal import CPluginHost
 internal import Dataflow
 internal import Foundation
 
-/// A process that runs a plug-in, and answers one message at a time. It is killed when this goes, or the node.
-// SAFETY: only the thread that has taken it from its pool uses it.
 /// A child process that runs a plug-in, and answers one message at a time. The process is killed when this object is
 /// released, or when the node ends.
+// SAFETY: only the thread that has taken it from its pool uses it.
 final class HostProcess: @unchecked Sendable {
     enum Fault: Error {
-        /// Another process may do better.
+        /// The process has ended or could not start. The call may succeed in a new process.
         case ended(String)
         case silent(seconds: Double)
         case cancelled
@@ -20,11 +19,11 @@ final class HostProcess: @unchecked Sendable {
     private var pid: pid_t = 0
     private let bytesMax: Int
     private var measured: Int64 = 0
-    /// Its memory at that time. The node leaves room for it.
+    /// The process's memory at the last measurement. The node leaves room for this memory.
     private var bytes: Int = 0 {
         didSet { ProcessMemory.addToChildren(bytes - oldValue) }
     }
-    /// Nanoseconds since it last made progress, as far as the node itself was running.
+    /// The nanoseconds since the process last made progress, not counting times when the node itself was frozen.
     private var silence: Int64 = 0
 
     /// Milliseconds after which a thread that waits gives others their turn.
@@ -36,7 +35,8 @@ final class HostProcess: @unchecked Sendable {
         var error: Int32 =
             socketpair(AF_UNIX, Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue), 0, &ends) == 0 ? 0 : errno
         link = ends[0]
-        // It gets none of the node's secrets. The order of a set must be the same in every replay.
+        // The process gets none of the node's secrets. The fixed hash seed gives Python's sets the same order in every
+        // replay.
         let environment: [String] = ProcessInfo.processInfo.environment.filter { !$0.key.hasPrefix("DATAPRISM_") }
             .merging(["PYTHONHASHSEED": "0", "SWIFT_BACKTRACE": "enable=no"]) { $1 }.map { "\($0)=\($1)" }
         let lists: [[UnsafeMutablePointer<CChar>?]] = [arguments, environment].map { $0.map { strdup($0) } + [nil] }
@@ -46,7 +46,7 @@ final class HostProcess: @unchecked Sendable {
         guard error == 0 else {
             throw .ended("cannot be started: \(arguments[0]): \(String(cString: strerror(error)))")
         }
-        // If the machine runs out of memory, this goes first.
+        // If the machine runs out of memory, the kernel is to kill this process first.
         let file: Int32 = open("/proc/\(pid)/oom_score_adj", O_WRONLY | O_CLOEXEC)
         _ = write(file, "1000", 4)
         close(file)
@@ -64,7 +64,7 @@ final class HostProcess: @unchecked Sendable {
         poll(&watched, 1, 300)
     }
 
-    /// Says how it has ended.
+    /// Kills the process, and returns a text that says how it has ended.
     private func end() -> String {
         guard pid > 0 else { return "has ended" }
         var status: Int32 = 0
@@ -76,7 +76,9 @@ final class HostProcess: @unchecked Sendable {
             ? "has exited with code \(status >> 8)" : "has crashed (\(String(cString: strsignal(status & 0x7F))))"
     }
 
-    /// - Parameter limit: seconds without progress.
+    /// Sends a message, and returns the answer.
+    ///
+    /// - Parameter limit: how many seconds the process may go without progress.
     func exchange(_ message: HostMessage, limit: Double) throws(Fault) -> ColumnBuffer {
         silence = 0
         try move(message.bytes.count, POLLOUT, limit) { done in
@@ -123,10 +125,10 @@ final class HostProcess: @unchecked Sendable {
         ExternalWork.waited(nanoseconds: MonotonicClock.nanoseconds - began)
         guard !isReady else { return }
         if LongWork.isOver { throw .cancelled }
-        // The whole machine may have been frozen.
+        // A long wait counts only in part, because the whole machine may have been frozen.
         silence += min(MonotonicClock.nanoseconds - began, 50_000_000)
         guard Double(silence) > limit * 1e9 else { return }
-        // Python prints where it is, and ends.
+        // On this signal, Python prints where it is, and exits.
         kill(pid, SIGUSR1)
         awaitExit()
         throw .silent(seconds: limit)

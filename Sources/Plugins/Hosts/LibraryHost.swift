@@ -8,7 +8,8 @@ package enum LibraryHost {
     private static let link: Int32 = 3
 
     static func pool(for file: String, _ settings: HostSettings) -> HostPool {
-        // The file may be replaced or removed while the node runs. But only its own place leads to the libraries beside it.
+        // The file may be replaced or removed while the node runs, so a descriptor keeps it open. The original path is
+        // preferred while it still names that file, because only that path leads to the libraries beside it.
         let kept: String = "/proc/\(getpid())/fd/\(open(file, O_RDONLY | O_CLOEXEC))"
         return HostPool(greeting: HostMessage(), bytesMax: settings.bytesMax) {
             var (now, then): (stat, stat) = (stat(), stat())
@@ -17,7 +18,7 @@ package enum LibraryHost {
         }
     }
 
-    /// Does not return if this process is a host.
+    /// If this process was started as a host, serves the node's calls and never returns. Otherwise does nothing.
     package static func runIfAsked() {
         guard CommandLine.arguments.count == 3, CommandLine.arguments[1] == flag else { return }
         do {

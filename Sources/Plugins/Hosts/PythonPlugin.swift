@@ -30,7 +30,7 @@ enum PythonPlugin {
         var text: String
     }
 
-    /// The first one starts the others.
+    /// The Python modules that make up a host, which are built into the binary. The first module starts the others.
     private static let host: [Module] = {
         var all: [Module] = []
         while case let file:DPPythonFile = dp_python_files()[all.count], file.path != nil {
@@ -70,7 +70,7 @@ enum PythonPlugin {
         do { files = try modules(in: url.deletingLastPathComponent().path) } catch {
             throw PluginFailure("its folder cannot be read: \(error.localizedDescription)")
         }
-        // Other scripts may lie there, and must not be run.
+        // The folder may hold other scripts, which must not be run.
         guard files[plugin]?.text.contains("dataprism") == true else { return [] }
         files["__plugin__"] = files[plugin]
         let own: [String: Module] = Dictionary(uniqueKeysWithValues: host.map { (name(of: $0.path), $0) })
