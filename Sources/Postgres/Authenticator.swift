@@ -9,10 +9,11 @@ package import Session
 /// For each new connection, the server first asks for a ``Challenge``. It then collects the client's ``Proof``, and
 /// passes that to ``admit(_:_:)``.
 package protocol Authenticator: Sendable {
-    /// nil if the node has no certificate.
+    /// The node's TLS settings, or nil if the node has no certificate.
     var tls: ServerTLS? { get }
 
-    /// What a connecting client has to show. It throws if the node is not ready, or if the connecting client cannot come in this way.
+    /// Returns how the client has to prove its identity. Throws if the node is not ready, or if the client may not
+    /// connect in this way.
     func challenge(_ connectingClient: ConnectingClient) async throws(SessionError) -> Challenge
 
     func admit(_ connectingClient: ConnectingClient, _ proof: Proof) async throws(SessionError) -> Entry
@@ -31,7 +32,7 @@ package struct ConnectingClient: Sendable {
     package let user: String
     package let address: SocketAddress?
     package let isEncrypted: Bool
-    /// The name in the client's certificate, if the authority for clients has signed that certificate.
+    /// The client's certificate, if the authority for clients has signed it.
     package let certificate: NIOSSLCertificate?
 }
 

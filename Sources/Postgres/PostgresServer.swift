@@ -13,7 +13,7 @@ package final class PostgresServer: Sendable {
     package static let defaultPort: Int = 5433
     /// The name of the only database, and of the user of a node that asks for no log-in.
     package static let name: String = "dataprism"
-    /// How many wrong keys for one connection are looked at in a second.
+    /// How many cancel requests with a wrong key are checked for one connection in a second.
     private static let guessesMax: Int = 20
     /// How long a stop waits for the connections to end.
     private static let stopLimit: Duration = .seconds(3)

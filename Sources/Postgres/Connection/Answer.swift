@@ -7,9 +7,9 @@ final class Answer {
     /// Whether the number of rows that were sent follows the tag.
     let showsCount: Bool
     let cursor: Cursor?
-    /// How many more rows it takes from the cursor. A negative count goes back.
+    /// How many more rows the answer takes from the cursor. A negative count moves backwards.
     var left: Int = .max
-    /// Whether it ends, once it has a row, rather than wait for a later epoch.
+    /// Whether the answer ends once it has sent a row, instead of waiting for a later epoch.
     var isFetch: Bool = false
     /// Whether a simple query sends its rows in the binary format.
     var isBinary: Bool = false
@@ -18,7 +18,7 @@ final class Answer {
         (self.tag, showsCount, self.cursor) = (tag, cursor != nil, cursor)
     }
 
-    /// - Parameter rows: take the place of the result's own.
+    /// - Parameter rows: the rows to send instead of the result's own rows.
     init(to statement: String, _ result: StatementResult, sending rows: Rows? = nil) {
         cursor = (rows ?? result.rows).map { Cursor($0) }
         showsCount = if case .rows(_, of: .select) = result.effect { true } else { false }
@@ -44,7 +44,7 @@ final class Answer {
         return ([verb] + object.prefix(isLong ? 2 : 1)).joined(separator: " ")
     }
 
-    /// The next rows, at most `limit`. nil at its end.
+    /// Returns the next rows, at most `limit`, or nil at the end of the answer.
     func next(_ limit: Int) async throws(SessionError) -> Cursor.Slice? {
         guard let cursor, left != 0 else { return nil }
         guard let slice: Cursor.Slice = left > 0 ? try await cursor.forward(min(left, limit)) : cursor.backward() else {

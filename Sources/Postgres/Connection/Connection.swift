@@ -21,7 +21,7 @@ actor Connection {
     private var conversation: Conversation?
     /// The task that handles the messages that have come. An idle connection has no such task.
     private var worker: Task<Void, Never>?
-    /// Something has happened that the worker may have missed.
+    /// Whether something has happened that the running task may have missed.
     private var hasUpdates: Bool = false
     /// What this connection counts against its roles' limit of connections.
     private var share: RoleUse.Share?
@@ -99,7 +99,7 @@ actor Connection {
         hasUpdates = worker != nil
         guard worker == nil else { return }
         guard link.ending == nil else {
-            // This worker stays, so that no other one begins.
+            // `worker` is never reset after this, so that no other task begins.
             worker = Task { await close() }
             return
         }

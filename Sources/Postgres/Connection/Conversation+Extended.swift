@@ -3,11 +3,14 @@ internal import NIOCore
 internal import SQL
 internal import Session
 
+// The extended query protocol of PostgreSQL, which drivers use for prepared statements: Parse prepares a statement,
+// Bind makes a *portal* of the statement and its arguments, and Execute runs the portal and sends its rows.
+
 /// A prepared statement, with its types as messages need them.
 final class Described {
     let statement: PreparedStatement
     let parameters: [WireType]
-    /// nil if it sends no rows, or if only a cursor knows them.
+    /// The layout of the result. It is nil if the statement sends no rows, or if only a cursor knows their columns.
     let layout: RowLayout?
 
     init(_ statement: PreparedStatement) {
@@ -19,17 +22,18 @@ final class Described {
 
 /// A statement with its arguments, or a declared cursor.
 final class Portal {
-    /// nil for a declared cursor.
+    /// The statement and its arguments, or nil for a declared cursor.
     var source: (statement: Described, arguments: [Datum])?
     var formats: Formats = .all(isBinary: false)
     /// Set if the statement has run as a part of a ``WritePipeline``, and is not answered yet.
     var result: StatementResult?
     /// Set once the statement has run.
     var answer: Answer?
-    /// The part of a transaction with which it ends. nil once it has outlived that.
+    /// The number of the part of a transaction with which the portal ends. It is nil once a held cursor has outlived
+    /// that part.
     var scope: Int?
     var isHeld: Bool = false
-    /// Holds large arguments.
+    /// The share of the memory budget that pays for large arguments.
     var memory: MemoryBudget.Share?
 }
 
@@ -57,7 +61,7 @@ extension Conversation {
     func statement(named name: String) async throws(SessionError) -> Described {
         guard name.isEmpty else {
             let known: Described = description(of: try await session.statement(named: name))
-            // A driver remembers the columns of such a statement, and would misread others.
+            // A driver remembers the columns of a named statement, and would misread Arrow's columns in their place.
             guard known.layout != nil, sendsArrow else { return known }
             throw SessionError(
                 .statement, .featureNotSupported,
@@ -196,7 +200,7 @@ extension Conversation {
         link.out.complete(answer.tag, rows: answer.showsCount ? count : nil)
     }
 
-    /// Runs the portal's statement. It does so once, even if that fails.
+    /// Runs the portal's statement, unless it has run before. A failed run counts too.
     func run(_ portal: Portal) async throws(SessionError) {
         guard portal.answer == nil, let (known, arguments) = portal.source else { return }
         defer { portal.answer = portal.answer ?? Answer("") }

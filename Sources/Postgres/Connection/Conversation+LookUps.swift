@@ -8,8 +8,8 @@ internal import Session
 extension Conversation {
     private static let lookUpBytesMax: Int = 8 << 10
 
-    /// Answers if all that has come is one such statement, and nothing has to be waited for. Otherwise it takes no message and
-    /// returns false. Call it only while no message is being handled.
+    /// Answers at once if the received bytes are exactly one such statement, and the answer needs no waiting. Otherwise
+    /// takes no message and returns false. Call this only while no message is being handled.
     func lookUpAtOnce() -> Bool {
         guard !isSkipping, subscription == nil, pipeline == nil, link.decoder.heldBytes <= Self.lookUpBytesMax,
             link.channel.isWritable,
@@ -24,7 +24,7 @@ extension Conversation {
             default: return false
             }
         } catch {
-            // The usual way meets the same error, and reports it.
+            // The normal path, `serve()`, meets the same error and reports it.
             return false
         }
         link.decoder = ahead

@@ -2,6 +2,9 @@ internal import Dataflow
 internal import NIOCore
 internal import Session
 
+// Batches pipelined writes. Drivers often send one prepared write many times, with different arguments, before they ask
+// for the answers. These runs are collected and executed as one statement, and then answered one by one.
+
 /// The runs of one prepared write that a client has sent without asking for their answers yet.
 struct WritePipeline {
     /// The messages Bind, perhaps Describe, and Execute.
@@ -18,10 +21,10 @@ struct WritePipeline {
     var runs: [Run] = []
     var bytes: Int = 0
 
-    /// With so many runs, or so many bytes of arguments, it waits for no more.
+    /// Whether the pipeline has so many runs or bytes of arguments that it takes no more.
     var isFull: Bool { runs.count >= Delta.rowsMax || bytes >= 1 << 20 }
 
-    /// Whether it is so little work that the other connections of its event loop can wait for all of it.
+    /// Whether the pipeline is so little work that the other connections of its event loop can wait for all of it.
     var isSmall: Bool { runs.count <= 16 && bytes <= 16 << 10 && statement.statement.writesOneRow }
 }
 

@@ -7,7 +7,8 @@ internal import Session
 extension Conversation {
     private static let portalsMax: Int = 1000
 
-    /// Does what a statement that has run asks of the connection. `isAlone` if no other one shares its message.
+    /// Carries out the cursor or COPY operation that an executed statement asks for, and returns the statement's
+    /// answer. `isAlone` says that no other statement shares its message.
     func answer(
         to statement: String, _ result: StatementResult, _ transfer: Transfer?, isAlone: Bool
     ) async throws(SessionError) -> Answer {

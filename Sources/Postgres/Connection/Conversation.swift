@@ -17,14 +17,14 @@ final class Conversation {
     private let entry: Entry
     /// Whether a message is being handled. Only then does a cancel count.
     private(set) var isBusy: Bool = false
-    /// After an error, the extended protocol skips all until Sync.
+    /// Whether messages are skipped. After an error, the extended protocol skips all messages until Sync.
     private(set) var isSkipping: Bool = false
     /// Ends a connection that is idle for longer than its settings allow.
     private var idleTimer: Scheduled<Void>?
     /// Whether this session has made the first user of an open node. It may then finish that work without a log-in.
     private var hasMadeUser: Bool = false
 
-    /// The payloads that wait, by channel.
+    /// The payloads of the notifications that have not been sent yet, by channel.
     private var notifications: [String: String] = [:]
     var unnamedStatement: Described?
     /// The statements that were bound lately.
@@ -219,7 +219,7 @@ final class Conversation {
         open.begin(text)
     }
 
-    /// Tells what a statement has to tell besides its rows and its tag.
+    /// Sends the notices and warnings of a statement's result, and updates the conversation after session commands.
     func note(_ result: StatementResult) {
         if let notice: String = result.notice { tell(notice) }
         if result.epoch != nil, let age: Duration = session.ageOfRows {

@@ -9,17 +9,17 @@ final class Cursor {
     typealias Slice = (batch: Delta, rows: Range<Int>)
 
     let columns: [ColumnSchema]
-    /// Reading it has failed or was cancelled. Rows may have been lost, so it gives no more.
+    /// Whether reading has failed or was cancelled. Rows may have been lost, so the cursor returns no more.
     var hasFailed: Bool = false
     /// The source of further rows. It is nil after the last row has come.
     private var rows: Rows?
-    /// The newest batch, or all of them if it scrolls. Each has the number of rows before it.
+    /// The newest batch, or all batches if the cursor scrolls. Each has the number of rows before it.
     private var kept: [(before: Int, batch: Delta)] = []
-    /// Set if it scrolls.
+    /// The share of the memory budget for the kept batches. Only a cursor that scrolls has one.
     private let memory: MemoryBudget.Share?
     /// How many rows have come.
     private var known: Int = 0
-    /// The row that it is on, counted from 1. It is 0 before the first, and `known + 1` behind the last.
+    /// The current row, counted from 1. It is 0 before the first row, and `known + 1` after the last.
     private var position: Int = 0
     private var wasStale: Bool = false
 

@@ -23,17 +23,17 @@ final class Link: ChannelInboundHandler {
     private(set) var isEncrypted: Bool = false
     /// Is called when the connection ends.
     var whenEnding: () -> Void = {}
-    /// Is called when something has happened, and nobody waits for that.
+    /// Is called when something has happened while no task is waiting.
     var whenWoken: () -> Void = {}
     /// nil once the channel is closed.
     private var context: ChannelHandlerContext?
     private var waiter: UnsafeContinuation<Void, Never>?
-    /// Holds a large message while it comes in.
+    /// The share of the memory budget that pays for a large message while it arrives.
     private let memory: MemoryBudget.Share
     private var isLarge: Bool = false
     private var isReading: Bool = false
     private var sentBytes: Int = 0
-    /// Since when the client has been waited for. nil while the node works for it.
+    /// The time since which the node has waited for the client. It is nil while the node works for the client.
     private var waitingSince: ContinuousClock.Instant?
 
     init(_ channel: any Channel, _ memory: MemoryBudget) {
@@ -101,7 +101,7 @@ final class Link: ChannelInboundHandler {
         guard !out.bytes.isEmpty else { return }
         context?.writeAndFlush(NIOAny(out.bytes.withUnsafeBytes { ByteBuffer(bytes: $0) }), promise: nil)
         sentBytes += out.bytes.count
-        // An idle connection keeps little.
+        // Release a large buffer, so that an idle connection keeps little memory.
         out.bytes.removeAll(keepingCapacity: out.bytes.capacity <= (out.isFull ? 4 * Output.fullBytes : 8192))
     }
 
@@ -119,12 +119,13 @@ final class Link: ChannelInboundHandler {
         }
     }
 
-    /// Ends the connection after this time, unless the result is cancelled.
+    /// Ends the connection after this time, unless the returned timer is cancelled.
     func end(after time: Duration, _ reason: SessionError) -> Scheduled<Void> {
         channel.eventLoop.assumeIsolated().scheduleTask(in: TimeAmount(time)) { self.end(reason) }
     }
 
-    /// Ends the connection if its client has been waited for so long, and has taken no bytes meanwhile.
+    /// Ends the connection if the node has waited for the client for `limit`, and the client has read no bytes
+    /// meanwhile.
     func end(ifSilentFor limit: Duration, _ reason: SessionError) {
         guard let since: ContinuousClock.Instant = waitingSince, .now - since >= limit else { return }
         guard let socket = channel as? any SocketOptionProvider else { return end(reason) }
@@ -135,8 +136,8 @@ final class Link: ChannelInboundHandler {
         }
     }
 
-    /// Tells the client why it ends, and closes. What the client still sends is read for a moment, or a reset would
-    /// take the reason away.
+    /// Tells the client why the connection ends, and closes it. The link goes on reading for a moment, because
+    /// otherwise a TCP reset could discard the reason before the client has read it.
     func close() {
         end(.gone)
         (whenEnding, whenWoken, decoder) = ({}, {}, MessageDecoder())
@@ -164,7 +165,7 @@ final class Link: ChannelInboundHandler {
 
     func handlerRemoved(context: ChannelHandlerContext) { self.context = nil }
 
-    /// A read that was asked for before now has no effect.
+    /// Repeats a read that was requested before the channel became active, because such a request has no effect.
     func channelActive(context: ChannelHandlerContext) {
         if isReading { context.read() }
     }

@@ -1,6 +1,7 @@
 package import NIOCore
 
-/// Runs a task on an event loop, with its calls of actors that have no thread of their own.
+/// A task executor that keeps a task on a NIO event loop, including its calls to actors that have no executor of their
+/// own. This saves the switches between threads, which matter for small statements.
 package final class LoopExecutor: TaskExecutor {
     private let loop: any EventLoop
 

@@ -22,7 +22,7 @@ final class StartUp {
 
     init(_ link: Link, _ server: PostgresServer) { (self.link, self.server) = (link, server) }
 
-    /// nil if the client only came to cancel a statement.
+    /// Returns the client once it has logged in, or nil if the client only came to cancel a statement.
     func run() async throws(SessionError) -> Greeting? {
         timer = link.end(after: Self.timeLimit, .violation("the log-in has not come within 10 seconds"))
         defer { timer?.cancel() }
@@ -48,7 +48,8 @@ final class StartUp {
     }
 
     private func encrypt(with offered: ServerTLS?) async throws(SessionError) {
-        // Somebody else may have put these bytes there, to have them taken for the client's.
+        // Bytes that arrive before the TLS handshake may have been injected by somebody else, to be taken for the
+        // client's.
         guard link.decoder.heldBytes == 0 else { throw .violation("received unencrypted data after SSL request") }
         link.out.bytes.append(UInt8(ascii: offered == nil ? "N" : "S"))
         link.flush()
@@ -79,7 +80,7 @@ final class StartUp {
         }
         let entry: Entry = try await logIn(user)
         link.out.authentication(.done)
-        // Clients name the user's own database unless they are told one.
+        // By default, clients ask for a database with the user's name.
         guard ["", PostgresServer.name, user].contains(database) else {
             throw SessionError(
                 .statement, .invalidCatalogName, "database \"\(database)\" does not exist",

@@ -1,7 +1,8 @@
 package import Dataflow
 internal import SQL
 
-/// Reads PostgreSQL's binary forms. No bytes, however wrong, make a value that a column may not hold.
+/// Reads values in PostgreSQL's binary format, for the arguments of statements and for binary COPY. The readers
+/// validate their input, so no bytes, however wrong, make a value that a column may not hold.
 extension BinaryFormat {
     /// The most bytes that one array may take. A numeric of 10 bytes can stand for 130 000 digits.
     private static let arrayBytesMax: Int = 256 << 20

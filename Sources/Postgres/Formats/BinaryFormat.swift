@@ -1,6 +1,9 @@
 package import Dataflow
 internal import SQL
 
+// Writes values in PostgreSQL's binary format, which clients can request instead of text. The reading half is in
+// `BinaryFormat+Reading.swift`.
+
 /// A column's type, with what its binary format needs beyond that.
 package struct WireType: Sendable {
     package let type: DataType
@@ -148,7 +151,8 @@ package enum BinaryFormat {
         for value in [range.lower.value, range.upper.value] where value != nil { appendField(bound, value, to: &out) }
     }
 
-    /// The count of digits, the weight of the first, the sign, the scale, and digits to the base 10 000.
+    /// Appends a numeric: the count of digits, the weight of the first, the sign, the scale, and digits to the base 10
+    /// 000.
     private static func append(_ value: Decimal, to out: inout [UInt8]) {
         guard value.isFinite else {
             let sign: NumericSign = value.isNaN ? .nan : value.mantissa > 0 ? .infinity : .negativeInfinity
@@ -157,7 +161,7 @@ package enum BinaryFormat {
             // PostgreSQL sends this scale with its infinities.
             return out.put(Int16(value.isNaN ? 0 : 32))
         }
-        // The text is written first, and then makes room for what was made of it.
+        // The decimal text is appended as scratch data. The binary form is built from it, and the text is then removed.
         let start: Int = out.count
         DecimalText.append(value, to: &out)
         let (end, isNegative): (Int, Bool) = (out.count, out[start] == UInt8(ascii: "-"))
@@ -201,7 +205,7 @@ extension [UInt8] {
         return count &- 4
     }
 
-    /// Writes there how many bytes have followed.
+    /// Fills in the length that ``reserveLength()`` has left room for, with the number of bytes that have followed.
     @inline(__always)
     mutating func setLength(at place: Int, includesItself: Bool) {
         let length: Int32 = Int32(truncatingIfNeeded: count &- place &- (includesItself ? 0 : 4))

@@ -27,13 +27,13 @@ package final class CopyReader {
     private let options: CopyOptions
     /// The beginning of a row whose end has not come.
     private var pending: [UInt8] = []
-    /// How many bytes of it were searched for that end, and whether they end in quotes.
+    /// How many bytes of `pending` were searched for the row's end, and whether the search stopped inside quotes.
     private var searched: (count: Int, isQuoted: Bool) = (0, false)
     /// A value without its quotes and escapes.
     private var scratch: [UInt8] = []
     private var line: Int = 0
     private var awaitsHeader: Bool
-    /// The data has said that it ends.
+    /// Whether the data's end marker has been read.
     private var isOver: Bool = false
     private var batch: (rows: Int, bytes: Int) = (0, 0)
     private var finished: [Delta] = []
@@ -73,7 +73,7 @@ package final class CopyReader {
         return exchange(&finished, with: [])
     }
 
-    /// The data has ended. Returns the last batches.
+    /// Call this when the data has ended. Returns the last batches.
     package func finish() throws(SessionError) -> [Delta] {
         if options.format == .binary {
             if awaitsHeader { throw failure("COPY file signature not recognized") }
@@ -87,7 +87,7 @@ package final class CopyReader {
         return exchange(&finished, with: [])
     }
 
-    /// Returns how many bytes it has used.
+    /// Reads all complete rows, and returns how many bytes they take.
     private func readRows(_ bytes: Bytes) throws(SessionError) -> Int {
         var start: Int = 0
         while start < bytes.count {
@@ -206,7 +206,8 @@ package final class CopyReader {
             row: bytes)
     }
 
-    /// Moves to the end of a field. Returns true if its bytes are its value. Otherwise that is in ``scratch``.
+    /// Moves to the end of a field. Returns true if the field's bytes are its value. Otherwise the value is in
+    /// ``scratch``.
     @inline(__always)
     private func field(_ bytes: Bytes, _ place: inout Int) throws(SessionError) -> Bool {
         let (start, delimiter): (Int, UInt8) = (place, options.delimiter)

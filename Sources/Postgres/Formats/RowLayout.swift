@@ -1,7 +1,8 @@
 internal import Dataflow
 internal import SQL
 
-/// The columns of a result as messages need them. A prepared statement works this out once.
+/// Encodes the rows of a result as PostgreSQL's DataRow messages, and holds each column's part of the RowDescription
+/// message. A prepared statement computes its layout only once.
 struct RowLayout {
     struct Field {
         let type: WireType

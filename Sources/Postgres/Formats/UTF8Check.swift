@@ -4,7 +4,7 @@ package typealias Bytes = UnsafeBufferPointer<UInt8>
 
 /// Checks that a text from a client is valid UTF-8 and has no NUL byte.
 enum UTF8Check {
-    /// nil if these bytes are a text.
+    /// Returns the error for invalid bytes, or nil if the bytes are a valid text.
     @inline(__always)
     static func failure(in bytes: Bytes) -> RowFailure? {
         var unusual: UInt8 = 0
@@ -18,7 +18,8 @@ enum UTF8Check {
             let first: UInt8 = bytes[start]
             let length: Int = first < 0xC0 ? 1 : first < 0xE0 ? 2 : first < 0xF0 ? 3 : first < 0xF8 ? 4 : 1
             var isValid: Bool = length == 1 ? first != 0 && first < 0x80 : first >= 0xC2 && first <= 0xF4
-            // Some first bytes narrow the second, against long forms, surrogates and numbers beyond Unicode.
+            // Some first bytes restrict the second byte, to rule out overlong forms, surrogates and numbers beyond
+            // Unicode.
             var low: UInt8 = first == 0xE0 ? 0xA0 : first == 0xF0 ? 0x90 : 0x80
             var high: UInt8 = first == 0xED ? 0x9F : first == 0xF4 ? 0x8F : 0xBF
             for index in start + 1..<start + length where isValid {

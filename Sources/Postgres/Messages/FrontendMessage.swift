@@ -1,6 +1,9 @@
 package import NIOCore
 package import Session
 
+// The messages that a PostgreSQL client (the protocol's "frontend") sends, in the form in which `MessageDecoder`
+// returns them.
+
 /// What a client sends first.
 package enum StartUpMessage: Sendable {
     case tlsRequest
@@ -35,7 +38,8 @@ package enum FrontendMessage: Sendable {
     case copyFail(String)
     /// A password, or a step of SCRAM.
     case password(ByteBuffer)
-    /// A message that gets an error, after which the connection goes on. A simple one is also owed ReadyForQuery.
+    /// A message that is answered with an error, after which the connection goes on. A simple query also gets
+    /// ReadyForQuery.
     case refused(SessionError, isSimple: Bool)
 }
 
@@ -51,6 +55,6 @@ package enum Formats: Sendable {
         }
     }
 
-    /// nil if it fits any number of values.
+    /// The number of values that the formats are for, or nil if one format applies to all values.
     package var count: Int? { if case .each(let list) = self { list.count } else { nil } }
 }

@@ -2,9 +2,10 @@ internal import Dataflow
 package import NIOCore
 package import Session
 
-/// Cuts a client's bytes into messages. It holds only bytes that have come, never a size that a message claims.
+/// Splits the bytes from a PostgreSQL client into messages. The decoder holds only bytes that have arrived, and never
+/// allocates the size that a message claims.
 ///
-/// After it has thrown, the connection must end.
+/// After the decoder has thrown, the connection must end.
 package struct MessageDecoder {
     package static let startUpBytesMax: Int = 10_000
     /// The most bytes of a message that is held whole, which is Bind.
@@ -21,7 +22,7 @@ package struct MessageDecoder {
     private var isSkipping: Bool = false
     /// The size of the message whose beginning has come.
     package private(set) var wanted: Int = 0
-    /// Until it is set, only passwords are taken.
+    /// Whether the client has logged in. Until then, only password and Terminate messages are accepted.
     package var isLoggedIn: Bool = false
 
     package init() {}
@@ -45,7 +46,7 @@ package struct MessageDecoder {
         if buffer.readableBytes == 0 { buffer = ByteBuffer() }
     }
 
-    /// nil until all of it has come.
+    /// Returns the next start-up message, or nil until all of it has arrived.
     package mutating func nextStartUp() throws(SessionError) -> StartUpMessage? {
         guard let length: Int32 = buffer.getInteger(at: buffer.readerIndex) else { return nil }
         guard length >= 8, length <= Self.startUpBytesMax else {
@@ -69,7 +70,7 @@ package struct MessageDecoder {
         return message
     }
 
-    /// nil until all of it has come.
+    /// Returns the next message, or nil until all of it has arrived.
     package mutating func next() throws(SessionError) -> FrontendMessage? {
         while passing > 0 {
             guard buffer.readableBytes > 0, let chunk = buffer.readSlice(length: min(passing, buffer.readableBytes))

@@ -137,7 +137,7 @@ struct Output {
 }
 
 extension [UInt8] {
-    /// Appends a text and its end. A NUL in it would end it early, so it is left out.
+    /// Appends a text and a terminating NUL. A NUL inside the text is left out, because it would end the text early.
     mutating func put(text: String) {
         append(contentsOf: text.utf8.lazy.filter { $0 != 0 })
         append(0)

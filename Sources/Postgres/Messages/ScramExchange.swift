@@ -48,7 +48,8 @@ package struct ScramExchange {
         return answer
     }
 
-    /// Takes the client's last message, and returns the server's. nil if it proves nothing, for whatever reason.
+    /// Takes the client's last message, and returns the server's. Returns nil if the client's proof is wrong or
+    /// malformed.
     package func end(_ message: ByteBuffer) -> String? {
         var parts: [Substring] = String(buffer: message).split(separator: ",", omittingEmptySubsequences: false)
         guard isIntact, let last: Substring = parts.popLast(), last.hasPrefix("p="),
