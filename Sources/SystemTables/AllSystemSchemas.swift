@@ -3,7 +3,9 @@ package import Dataflow
 package import SQL
 package import Session
 
-/// Gives sessions the tables and functions of this module.
+/// This module's entry point, which gives sessions the system tables and functions: `pg_catalog`, `information_schema`
+/// and `dataprism`. Before a query runs, `fill` replaces each scan of a system table with its rows, and binds each call
+/// of a system function to the session.
 package struct AllSystemSchemas: SystemSchemas {
     package init() {}
 
@@ -38,7 +40,8 @@ extension SystemContext {
         return plan
     }
 
-    /// Calls with constant arguments become their values, so that look-ups and indexes can use them.
+    /// Binds the plan's calls of system functions to this context. Calls with constant arguments become their values,
+    /// so that look-ups and indexes can use them.
     private func lend(_ given: QueryPlan, _ lease: FunctionLease) async throws(SessionError) -> QueryPlan {
         var found: [String: (function: SystemFunction, body: SystemFunction.Body)] = [:]
         for name in Set(given.graph.nodes.flatMap { $0.kind.expressions.flatMap(\.systemNames) }) {

@@ -2,6 +2,10 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
+// The helpers with which the tables of `pg_catalog` and `information_schema` are declared briefly.
+// `SystemTable.catalogued` makes a table from a text that lists its columns, and `Cell` lets its rows be written as
+// plain Swift values.
+
 /// A Swift value that can be put into a column of a system table. The column decides its SQL type.
 protocol Cell: Sendable {
     func datum(_ type: DataType) -> Datum
@@ -16,7 +20,7 @@ extension String: Cell {
 }
 
 extension Bool: Cell {
-    /// `information_schema` has texts for it.
+    /// In a text column, a boolean becomes YES or NO, as `information_schema` has it.
     func datum(_ type: DataType) -> Datum { type == .text ? .text(self ? "YES" : "NO") : .boolean(self) }
 }
 
@@ -70,7 +74,7 @@ extension SystemTable {
     /// The columns that need a report of all nodes.
     private static let sizes: Set<String> = ["reltuples", "relpages", "n_live_tup"]
 
-    /// A relation of `pg_catalog`, or of the schema before its name.
+    /// Makes a relation of `pg_catalog`, or of the schema with which `name` is qualified.
     ///
     /// `columns` is such as `oid oid, relname, relkind char=r, relacl text[]=`. The type is `name` unless one is given.
     /// After `=` stands the value of all rows: nothing for NULL, and `''` for the empty text. `rows` gives the other

@@ -2,17 +2,18 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-/// A function whose value depends on the catalog or the session. To add one, add it to one of the lists of ``all``.
+/// An SQL function whose value depends on the catalog or the session, such as `current_user` or `pg_get_viewdef`. To
+/// add a function, put it into one of the lists that make up ``all``.
 struct SystemFunction: Sendable {
     /// Computes one value. Parameters that a call leaves out are missing.
     typealias Body = @Sendable ([Datum]) throws(RowFailure) -> any Cell
 
     let signature: SystemSignature
-    /// Whether any NULL among the arguments makes it NULL. Otherwise only the first one does.
+    /// Whether any NULL argument makes the result NULL. Otherwise only a NULL in the first argument does.
     var isStrict: Bool = true
-    /// Whether it changes something. It is then only called for the rows that need its value.
+    /// Whether the function has effects. It is then called only for the rows that need its value.
     var isVolatile: Bool = false
-    /// Finds what one run of a query needs.
+    /// Gathers what the function needs for one run of a query, and returns the body to call for each row.
     let prepare: @Sendable (SystemContext) async throws(SessionError) -> Body
 
     static let all: [SystemFunction] = ofSessions + ofObjects + ofRights + ofSizes + ofNumbers + ofLocks
@@ -44,7 +45,7 @@ struct SystemFunction: Sendable {
 }
 
 extension SystemFunction {
-    /// `form` is such as `pg_get_viewdef(any, bool?) text`. A call may leave out the parameters with `?`.
+    /// Parses a signature such as `pg_get_viewdef(any, bool?) text`. A call may leave out the parameters with `?`.
     static func signature(_ form: String) -> SystemSignature {
         let words: [Substring] = form.split { "(), ".contains($0) }
         let parameters: ArraySlice<Substring> = words.dropFirst().dropLast()

@@ -3,8 +3,8 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-/// A relation whose rows are made when a query reads it. Every client may read it, so its rows must hold only what the
-/// client's rights allow.
+/// A relation of `pg_catalog`, `information_schema` or `dataprism`, whose rows are made when a query reads it. Every
+/// client may query it, so its rows must hold only what the client's rights allow.
 struct SystemTable: Sendable {
     /// Makes the rows. Columns that are not `needed` may be NULL.
     typealias Rows = @Sendable (SystemContext, _ needed: Set<Int>) async throws(SessionError) -> [[Datum]]
@@ -14,7 +14,7 @@ struct SystemTable: Sendable {
     /// The OID that PostgreSQL has for it, if it is a table there.
     var oid: Int?
 
-    /// To add one, add it to the list of its schema.
+    /// All system tables. To add a table, put it into the list for its schema.
     static let all: [SystemTable] =
         ofRelations + ofTypes + ofServer + ofDefaults + empty + ofStandard + InternalSchema.tables
 

@@ -3,12 +3,14 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-/// The rows of `pg_proc` that are not built in.
+/// Describes user-defined functions, in SQL or from plug-ins, for `pg_proc` and `information_schema`, where
+/// PostgreSQL's tools look for them.
 extension Catalogue {
     /// The OIDs of `pg_language`.
     static let languages: [String: Int] = ["internal": 12, "c": 13, "sql": 14]
 
-    /// The functions in SQL, and the newest versions of those of this node's plug-ins. These count as in `public`.
+    /// The functions in SQL, and the newest versions of the functions of this node's plug-ins, which are listed in
+    /// `public`.
     var ownRoutines: [CatalogueRoutine] {
         func type(_ type: DataType) -> CatalogueType? { CatalogueType.byOID[Int(type.oid)] }
         var routines: [CatalogueRoutine] = []
@@ -39,7 +41,8 @@ extension Catalogue {
         return routines
     }
 
-    /// Its `proacl`, as far as the client may see its grants. nil if it has none. Everybody who may send SQL can call it.
+    /// Returns the function's `proacl` with the grants that the client may see, or nil if there are none. Everybody who
+    /// may send SQL can call the function.
     func accessList(ofFunction function: Relation) -> [String]? {
         let grant = Grant(.execute, on: function.id.rawValue)
         let owner: String = function.owner ?? Access.admin

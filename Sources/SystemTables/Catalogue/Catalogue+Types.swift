@@ -1,7 +1,8 @@
 internal import Dataflow
 internal import SQL
 
-/// Enums, beside the built-in types.
+/// Adds the user's enum types to the built-in types of PostgreSQL's catalogue: it looks types up by OID or by name, and
+/// makes the rows of `pg_enum`.
 extension Catalogue {
     static let typeOID: Int = 1247
 

@@ -24,7 +24,8 @@ struct Catalogue: Sendable {
     private let hidden: Set<RelationID>
     /// Where names without a schema are looked up.
     let path: [String]
-    /// The roles that the client may know of: its own and the owners of what it sees, or all for an administrator.
+    /// The roles that the client may know of, by OID: its own roles and the owners of what it sees. An administrator
+    /// knows all.
     let roles: [Int: String]
     /// The sizes of relations, by their names. It is empty unless the query has asked for sizes.
     var sizes: [String: ViewShard.Size] = [:]
@@ -51,7 +52,7 @@ struct Catalogue: Sendable {
 
     func shows(_ found: Class) -> Bool { hidden.isEmpty || found.relation.map { !hidden.contains($0.id) } ?? true }
 
-    /// `pg_dump` would take the node's own schema for a user's.
+    /// Whether the schema is listed. `dataprism` is hidden from `pg_dump`, which would take it for a user's schema.
     func lists(_ schema: CatalogueObjects.Schema) -> Bool { !context.settings.isDump || schema.name != Self.database }
 
     var classes: [Class] {
@@ -59,7 +60,7 @@ struct Catalogue: Sendable {
             ? objects.classes : objects.classes.filter { shows($0) && lists($0.schema) }
     }
 
-    /// A foreign key is left out if its target is hidden.
+    /// The constraints that the client may see. A foreign key is left out if its target is hidden.
     var rules: [CatalogueObjects.Rule] { objects.rules.filter(shows) }
 
     func shows(_ rule: CatalogueObjects.Rule) -> Bool {
@@ -112,7 +113,8 @@ struct Catalogue: Sendable {
         return !isQualified && isVisible(found) ? name : "\(SQLText.typed(found.schema.name)).\(name)"
     }
 
-    /// The query of a view, as `pg_get_viewdef` gives it. It may tell what the view hides, so it needs what SHOW CREATE needs.
+    /// The query of a view, as `pg_get_viewdef` gives it. The query may reveal what the view hides, so the client needs
+    /// the same rights as for SHOW CREATE.
     func query(of view: Class) -> LateCell {
         LateCell { [objects, context] in
             guard view.isView, let relation: Relation = view.relation, context.allows(.steer(relation.id)) else {
@@ -155,7 +157,8 @@ struct Catalogue: Sendable {
         return name == Access.everybody ? 0 : CatalogueObjects.hashed("role \(name)")
     }
 
-    /// Where nobody logs in, clients are `dataprism`, and own everything.
+    /// Returns the name under which a role is shown. On a node without users, `admin` is shown as `dataprism`, which is
+    /// the name that clients have there.
     func title(ofRole name: String?) -> String {
         let name: String = name ?? Access.admin
         let isRenamed: Bool = name == Access.admin && !policy.hasUsers && policy.access[role: Self.database] == nil
@@ -166,7 +169,8 @@ struct Catalogue: Sendable {
 
     func role(titled title: String) -> String? { roles.values.first { self.title(ofRole: $0) == title } }
 
-    /// The grants on relations. The client sees its own, and all on its own relations.
+    /// The grants on relations that the client may see: the grants to its own roles, and all grants on relations that
+    /// it owns.
     var shownGrants: [(role: String, grant: Grant)] {
         policy.access.roleNames.flatMap { name -> [(role: String, grant: Grant)] in
             let isOwn: Bool = context.rights?.roles.contains(name) ?? true
@@ -223,7 +227,7 @@ extension SystemContext {
         return catalogue
     }
 
-    /// A copy that the memo can hold without holding itself.
+    /// A copy of this context with an empty memo, so that the memo can hold the copy without a reference cycle.
     private var apart: SystemContext {
         var copy: SystemContext = self
         copy.memo = QueryMemo()

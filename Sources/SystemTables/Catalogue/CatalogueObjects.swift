@@ -28,7 +28,7 @@ final class CatalogueObjects: Sendable {
         let schema: Schema
         let kind: Kind
         let columns: [Attribute]
-        /// The relation that it is, or belongs to. nil for the system's own.
+        /// The relation that this class is, or belongs to. It is nil for a system table.
         let relation: Relation?
         let index: Index?
         /// For an index or a sequence, the OID of its table. For a view, that of its row in `pg_rewrite`.
@@ -130,7 +130,8 @@ final class CatalogueObjects: Sendable {
         rulesByOID = Dictionary(maker.rules.map { ($0.oid, $0) }) { first, _ in first }
     }
 
-    /// An OID from 2³⁰ to 2³¹ for what has no number. Some clients hold OIDs in signed integers.
+    /// Returns an OID from 2³⁰ to 2³¹ for an object without a number. The OID stays below 2³¹ because some clients hold
+    /// OIDs in signed integers.
     static func hashed(_ key: String) -> Int {
         let hash: UInt64 = FNV1a.hash64(key.utf8)
         return 1 << 30 + Int((hash ^ hash >> 32) & 0x3FFF_FFFF)
@@ -159,7 +160,7 @@ extension CatalogueObjects {
             }
         }
 
-        /// If two keys have the same hash, the older object keeps it.
+        /// Assigns an unused OID. If two keys have the same hash, the older object keeps that hash.
         mutating func oid(_ key: String, _ numbered: Int? = nil) -> Int {
             var oid: Int = numbered ?? hashed(key)
             while oid >= 1 << 31 || !used.insert(oid).inserted { oid = hashed("\(key) \(oid)") }

@@ -1,14 +1,17 @@
 internal import Dataflow
 internal import SQL
 
+// The rows of `pg_type` and `pg_proc`: Dataprism's types and functions, with the properties that PostgreSQL's drivers
+// and tools expect to find.
+
 /// A row of `pg_type`.
 final class CatalogueType: Sendable {
     let oid: Int
     let name: String
-    /// Itself, or the type of its elements.
+    /// The type itself, or the element type of an array.
     let scalar: PostgresType
     let isArray: Bool
-    /// Itself, or that of its elements.
+    /// The enum, if this type is an enum or an array of one.
     let enumType: EnumType?
 
     convenience init(_ own: EnumType, isArray: Bool) { self.init(PostgresType(own), isArray: isArray, own) }

@@ -2,6 +2,9 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
+// PostgreSQL's functions for advisory locks, which applications take on numbers of their own choice, and `hashtext`,
+// with which clients compute such numbers. The session holds the locks.
+
 extension SystemFunction {
     static let ofLocks: [SystemFunction] = [
         locking("pg_advisory_lock", waits: true, forTransaction: false),
@@ -15,7 +18,8 @@ extension SystemFunction {
         },
         plain("pg_advisory_unlock_all() void", isVolatile: true) { (context, _) throws(RowFailure) in
             let calls: LockCalls = try context.lockCalls()
-            // Pools call it whenever they take a connection back.
+            // Connection pools call this function whenever they take a connection back, so the case without locks must
+            // be cheap.
             guard calls.mayHaveLocks else { return Datum.text("") }
             return try calls.answer { (session: isolated SQLSession) async throws(SessionError) -> Datum in
                 await session.unlockAll()

@@ -3,7 +3,8 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-/// The functions of sequences.
+/// The SQL functions of sequences: `nextval`, `setval`, `currval` and `lastval`. They check the client's rights, and
+/// leave the work to the session.
 extension SystemFunction {
     static let ofNumbers: [SystemFunction] = [
         numbering("nextval(any) int8", needs: .insert) { (session, table, column, _) async throws(SessionError) in
@@ -26,7 +27,7 @@ extension SystemFunction {
         },
     ]
 
-    /// What a query of a sequence calls.
+    /// The function that a SELECT from a sequence calls. It reads the next number without using it up.
     static let peeking: SystemFunction = numbering("\(SystemSignature.nextNumber)(any) int8", needs: nil) {
         (session, table, column, _) async throws(SessionError) in
         try await session.peekNumber(of: column, in: table)
@@ -55,13 +56,14 @@ extension SystemFunction {
         }
     }
 
-    /// Holds up the query's own thread while its session, which only waits for it, does the work.
+    /// Blocks the query's thread while the session, which is only waiting for the query, does the work.
     private static func waiting(
         for work: @escaping @Sendable () async throws(SessionError) -> Int64
     ) throws(RowFailure) -> Int {
         try LongWork.check()
         let slot: ResultSlot<Result<Int64, SessionError>> = ResultSlot()
-        // It is never left behind, because the session must not change once its statement has ended.
+        // The loop below waits for this task even after a cancel, because the session must not change once its
+        // statement has ended.
         Task {
             do throws(SessionError) { slot.put(.success(try await work())) } catch { slot.put(.failure(error)) }
         }

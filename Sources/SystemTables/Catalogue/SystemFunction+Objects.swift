@@ -4,8 +4,9 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-/// The functions that find and describe objects. As in PostgreSQL, they give NULL for an OID that names nothing. What the
-/// client may not see is not there.
+/// PostgreSQL's functions that find and describe catalog objects, such as `to_regclass`, `format_type` and
+/// `pg_get_viewdef`, which `psql` and other tools call. As in PostgreSQL, they give NULL for an OID that names nothing.
+/// An object that the client may not see is treated as missing.
 extension SystemFunction {
     static let casts: [SystemFunction] = [
         SystemFunction(signature: signature("\(SystemSignature.catalogVersion)() int8")) {
@@ -160,7 +161,7 @@ extension SystemFunction {
             constant("pg_is_other_temp_schema(oid) bool", .boolean(false)),
         ]
 
-    /// The bytes that shards keep in memory. The log does not count.
+    /// The size functions. They report the bytes that a relation's rows take in memory, and do not count the log.
     static let ofSizes: [SystemFunction] =
         ["pg_relation_size(any, text?) int8", "pg_table_size(any) int8", "pg_total_relation_size(any) int8"].map {
             form in
@@ -214,7 +215,7 @@ extension Catalogue {
         }
     }
 
-    /// A name must exist, but an OID need not.
+    /// Returns the relation with a name or an OID. An unknown name is an error, but an unknown OID gives nil.
     func relation(_ given: Datum) throws(RowFailure) -> Class? { self[oid: try oid(of: given, as: "regclass")] }
 
     fileprivate func find(_ text: String, as kind: String) -> Int? {
@@ -255,7 +256,8 @@ extension Catalogue {
         }
     }
 
-    /// `table` is the one of `pg_catalog` that has the object. nil stands for any.
+    /// Returns an object's comment. `table` names the table of `pg_catalog` that lists the object, and nil stands for
+    /// any.
     fileprivate func comment(on oid: Int, in table: String?) -> String? {
         switch table {
         case "pg_class": self[oid: oid]?.comment
@@ -284,7 +286,7 @@ extension Catalogue {
         }
     }
 
-    /// `table` is the OID of the one of `pg_catalog` that has the object.
+    /// Describes an object in words. `table` is the OID of the table of `pg_catalog` that lists the object.
     fileprivate func describe(_ oid: Int, in table: Int, column: Int = 0) -> String? {
         switch self[oid: table]?.name {
         case "pg_class":

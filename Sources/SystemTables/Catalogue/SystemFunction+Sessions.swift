@@ -4,7 +4,8 @@ internal import Log
 internal import SQL
 internal import Session
 
-/// The functions about the session, and about what its user may do.
+/// PostgreSQL's functions about the session, such as `current_user` and `current_setting`, and about a user's rights,
+/// such as `has_table_privilege`.
 extension SystemFunction {
     static let ofSessions: [SystemFunction] =
         ["current_user", "current_role", "session_user", "user"].map { name in
@@ -116,7 +117,8 @@ extension SystemFunction {
     private typealias Test =
         @Sendable (Catalogue, _ role: String?, _ object: Datum, _ word: String) throws(RowFailure) -> Bool?
 
-    /// `count` is the number of arguments without the user. The last one lists rights, of which one is enough.
+    /// Makes a function that tests a right. `count` is the number of arguments without the user. The last argument
+    /// lists rights, of which one is enough.
     private static func right(_ name: String, _ count: Int, _ test: @escaping Test) -> SystemFunction {
         right(name, count, choosing: { _, _ in test })
     }
@@ -158,7 +160,8 @@ extension SystemFunction {
         return true
     }
 
-    /// `columns` chooses among the relation's. A right on one of them is enough. nil stands for the whole relation.
+    /// Makes a function that tests a right on a relation. `columns` picks the columns to test, where nil stands for the
+    /// whole relation. A right on one of them is enough.
     private static func onRelation(
         _ name: String, _ count: Int, columns: @escaping @Sendable ([String], Datum) -> [String?]
     ) -> SystemFunction {
@@ -217,7 +220,7 @@ extension SystemContext {
         }
     }
 
-    /// false if this node has no such session.
+    /// Passes a request to the session with this process id. Returns false if this node has no such session.
     fileprivate func ask(_ request: OpenSession.Request, of pid: Int) throws(RowFailure) -> Bool {
         guard let session: OpenSession = Int32(exactly: pid).flatMap({ sessions[pid: $0] }) else { return false }
         guard allows(.be(session.user)) || allows(.right(.operate)) else {

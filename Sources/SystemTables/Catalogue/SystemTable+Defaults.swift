@@ -25,7 +25,8 @@ extension SystemTable {
 }
 
 extension Catalogue {
-    /// Such as `TimeZone=UTC`. nil if there are none. A client sees only those of its own roles, and those for all.
+    /// Returns a role's stored settings, such as `TimeZone=UTC`, or nil if there are none. A client sees only the
+    /// settings of its own roles, and those for all roles.
     func settings(of role: String, isForDatabase: Bool = false) -> [String]? {
         guard context.rights.map({ $0.mayDoAll || $0.roles.contains(role) }) != false else { return nil }
         let own: [StoredSetting] = (policy.access.defaults?.settings[role] ?? []).filter {
@@ -34,7 +35,7 @@ extension Catalogue {
         return own.isEmpty ? nil : own.map { "\($0.name)=\($0.value)" }
     }
 
-    /// PostgreSQL's letter for each kind, and what the owner and everybody have on such an object by themselves.
+    /// PostgreSQL's letter for each kind of object, and the rights that the owner and everybody have without a grant.
     private static let defaultKinds: [DefaultGrant.Kind: (letter: String, owner: String, everybody: String)] = [
         .tables: ("r", "arwdDxt", ""), .sequences: ("S", "rwU", ""), .functions: ("f", "X", "X"),
         .types: ("T", "U", "U"), .schemas: ("n", "UC", ""),
@@ -44,7 +45,8 @@ extension Catalogue {
         .insert: "a", .select: "r", .update: "w", .delete: "d", .execute: "X", .usage: "U", .create: "C",
     ]
 
-    /// PostgreSQL has no letters for HISTORY and for connections. `SHOW GRANTS` lists those, too.
+    /// The rows of `pg_default_acl`. They leave out HISTORY and connections, for which PostgreSQL has no letters. `SHOW
+    /// GRANTS` lists those too.
     fileprivate var defaultAccessLists: [[any Cell]] {
         let shown: [DefaultGrant] = policy.defaultGrants(shownTo: context.rights).filter { $0.privilege != .history }
         let groups: [String: [DefaultGrant]] = Dictionary(grouping: shown) {
@@ -66,7 +68,7 @@ extension Catalogue {
         return rows
     }
 
-    /// Such as `ada=r*w/bob`.
+    /// Returns the items of an access list, such as `ada=r*w/bob`.
     ///
     /// - Parameter standard: by role, the letters that it has without a grant.
     private func accessItems(_ standard: [String: String], adding grants: [DefaultGrant], by owner: String) -> [String]

@@ -158,7 +158,8 @@ extension SystemTable {
             let method: Int = own.index.map { accessMethods[$0.method] ?? 403 } ?? (isStored ? 2 : 0)
             let granted: [String: [Right]]? = own.hasRows ? own.relation.flatMap { grants[$0.id.rawValue] } : nil
             let list: [String]? = granted.map { seen.accessList($0, owner: own.relation?.owner) }
-            // Tools read what has pages by ranges of `ctid`, which only tables have.
+            // Tools read a relation that has pages by ranges of `ctid`. Only tables have a `ctid`, so only they report
+            // pages.
             let bytes: Int = own.kind == .table ? size?.bytes ?? 0 : 0
             let (pages, rows): (Int, Int) = ((bytes + 8191) / 8192, size?.rows ?? (own.hasRows ? -1 : 0))
             let persistence: String = own.relation?.isTemporary == true ? "t" : "p"
@@ -307,7 +308,8 @@ extension SystemTable {
         return rows
     }
 
-    /// Only the rows are counted.
+    /// The columns of `pg_stat_user_tables` and `pg_stat_all_tables`. Of their counters, only the number of rows is
+    /// measured.
     private static let counters: String = """
         relid oid, schemaname, relname, seq_scan int8=, seq_tup_read int8=, idx_scan int8=, idx_tup_fetch int8=,
         n_tup_ins int8=, n_tup_upd int8=, n_tup_del int8=, n_tup_hot_upd int8=, n_live_tup int8, n_dead_tup int8=0,
@@ -334,7 +336,7 @@ extension Catalogue {
         }
     }
 
-    /// The schema, the name and the owner of each relation of a kind, and more.
+    /// Returns a row for each relation of a kind: its schema, name and owner, followed by the cells from `more`.
     fileprivate func listed(_ kind: Class.Kind, _ more: (Class) -> [any Cell]) -> [[any Cell]] {
         classes.filter { $0.kind == kind }.map { own in
             let first: [any Cell] = [own.schema.name, own.name, title(ofRole: own.relation?.owner)]
@@ -348,7 +350,7 @@ extension Catalogue {
         ("t", "TRIGGER"),
     ]
 
-    /// Such as `ada=ar/admin`, with the owner first.
+    /// Returns a relation's access list, with items such as `ada=ar/admin` and the owner first.
     fileprivate func accessList(_ granted: [String: [Right]], owner: String?) -> [String] {
         let grantor: String = SQLText.typed(title(ofRole: owner))
         var items: [String] = ["\(grantor)=\(String(Self.letters.map(\.letter)))/\(grantor)"]

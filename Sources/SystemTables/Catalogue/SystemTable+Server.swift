@@ -280,7 +280,8 @@ extension SystemTable {
 }
 
 extension SystemContext {
-    /// The client's own sessions, or all of the node for those who watch it.
+    /// The sessions that the client may see: its user's own, or all sessions of the node if it has the right to
+    /// monitor.
     var shownSessions: [OpenSession] {
         allows(.right(.monitor)) ? sessions.all : sessions.all.filter { $0.user == rights?.user }
     }
@@ -298,7 +299,8 @@ extension SystemContext {
 }
 
 extension Catalogue {
-    /// Of a role that is only an owner, a client learns no more than the name.
+    /// The roles that the client may know of. If the client knows a role only as an owner, it learns no more than the
+    /// name.
     fileprivate var described:
         [(oid: Int, title: String, isAdmin: Bool, canLogIn: Bool, connections: Int, groups: [Int], settings: [String]?)]
     {

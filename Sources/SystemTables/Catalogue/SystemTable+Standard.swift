@@ -3,7 +3,8 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-/// `information_schema`. Unlike PostgreSQL's, it has the materialized views, because tools that read it must find them.
+/// The relations of `information_schema`, the SQL standard's description of tables, columns, constraints and rights.
+/// Unlike in PostgreSQL, they list materialized views too, because tools that read this schema must find them.
 extension SystemTable {
     static let ofStandard: [SystemTable] = [
         standard(

@@ -3,6 +3,9 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
+// The system table `dataprism.calls`, which shows the waiting, running and failed calls of each *recorded function*.
+// Such a function is not pure (it may call a web service), so its answers are stored in the log.
+
 extension InternalSchema {
     private struct Calls {
         let table: Relation

@@ -5,7 +5,8 @@ internal import Releases
 internal import SQL
 internal import Session
 
-/// Releases, amendments, jobs and verifications.
+/// The system tables of the schema `dataprism` that show changes and background work: releases of new definitions, the
+/// history of definitions, amendments of records, running jobs, and the results of `VERIFY`.
 extension InternalSchema {
     static let releases: SystemTable = SystemTable(
         relation: SystemRelation(schema: "dataprism", name: "releases", columns: ReleaseLine.fields.map(\.column))
@@ -37,7 +38,7 @@ extension InternalSchema {
         ]
     ) { context in
         var jobs: [JobLine] = await context.runtime.status(isBrief: true).jobs ?? []
-        // They name relations and their errors, as only /status does.
+        // Subjects and problems name relations and their errors, which only operators may see, as in /status.
         for place in jobs.indices where !context.allows(.right(.operate)) {
             jobs[place].subject? = "(hidden)"
             jobs[place].problem? = "(hidden)"

@@ -4,7 +4,8 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-/// The connections, and the tasks of sources and sinks.
+/// The system tables `dataprism.connections` and `dataprism.tasks`, which show the connections to external systems, and
+/// how each task of a source or a sink is doing.
 extension InternalSchema {
     static let ofConnectors: [SystemTable] = [connections, tasks]
 

@@ -3,7 +3,8 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-/// The functions in SQL, and the items of plug-ins.
+/// The system table `dataprism.functions`, which lists the functions in SQL, the recorded functions and the items of
+/// plug-ins, each with the relations that use it.
 extension InternalSchema {
     private struct Function {
         var schema: String?
@@ -82,7 +83,7 @@ extension InternalSchema {
     }
 }
 
-/// As PostgreSQL prints them.
+/// Prints a function's arguments and result as PostgreSQL does.
 extension FunctionHead {
     func argumentsText(withDefaults: Bool) -> String {
         parameters.map { parameter in

@@ -5,7 +5,8 @@ internal import Quality
 internal import SQL
 internal import Session
 
-/// What is measured of tables, views and sinks. docs/system.md lists these relations.
+/// The system tables of the schema `dataprism` that show measurements of tables, views and sinks: freshness, rates and
+/// their history, anomalies, the diagnosed causes of problems, and the cluster's capacity. docs/system.md lists them.
 extension InternalSchema {
     static let ofMeasures: [SystemTable] = [freshness, rates, history, anomalies, causes, capacity]
 
@@ -95,7 +96,7 @@ extension InternalSchema {
         ]
     ) { [await $0.runtime.measures()] }
 
-    /// More digits would only be noise.
+    /// Rounds to three digits after the point, because more digits would only be noise.
     private static func rounded(_ value: Double?) -> Double? { value.map { ($0 * 1e3).rounded() / 1e3 } }
 }
 

@@ -5,7 +5,9 @@ internal import Dataflow
 internal import Log
 internal import Session
 
-/// Vnodes, decisions, backups and unread topics; what the client may do; and what a new source can be.
+/// System tables of the schema `dataprism` for operating a cluster: the owners and moves of vnodes (the hash ranges of
+/// keys), the decisions in the control log, backups, archives and unread topics. Three more tables tell a client its
+/// rights and the options of sources.
 extension InternalSchema {
     static let ofOperating: [SystemTable] = [
         vnodes, moves, decisions, backups, archives, unreadTopics, session, privileges, sourceOptions,

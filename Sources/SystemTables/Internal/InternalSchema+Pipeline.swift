@@ -5,7 +5,8 @@ internal import Log
 internal import SQL
 internal import Session
 
-/// How tables, views, sinks and nodes are doing. The figures are those of `/status` and `/admin/v1`.
+/// The system tables of the schema `dataprism` that show how tables, views, sinks and nodes are doing. The figures are
+/// those of the HTTP endpoints `/status` and `/admin/v1`.
 extension InternalSchema {
     static let ofPipeline: [SystemTable] = [views, viewVersions, sources, sinks, versions]
     static let ofNodes: [SystemTable] = [status, nodes, workers, partitions, snapshots, queries, subscriptions]
@@ -37,7 +38,8 @@ extension InternalSchema {
         ]
     ) { await running($0, where: \.isQueryable) }
 
-    /// The versions of each view that still apply to some records, counted from 0. A view that never changed from now on has one.
+    /// The versions of each view that still apply to some records. A view gets another version when it is changed "from
+    /// now on", which leaves the results of earlier records as they are. Items count from 0, and the column from 1.
     private static let viewVersions: SystemTable = table(
         "view_versions", of: Of<Int>.self,
         Of.names + [
@@ -97,7 +99,7 @@ extension InternalSchema {
         ]
     ) { await running($0) { $0.kind == .sink } }
 
-    /// What releases have staged, or keep for a rollback.
+    /// The inactive versions of relations, which releases have staged or keep for a rollback.
     private static let versions: SystemTable = table(
         "versions", of: Running.self,
         Of.names + [
@@ -129,7 +131,7 @@ extension InternalSchema {
         ]
     ) { context in
         var status: PipelineStatus = await context.runtime.status()
-        // They name relations and their errors, as only /status does.
+        // Warnings name relations and their errors, which only operators may see, as in /status.
         if !context.allows(.right(.operate)) { status.warnings = status.warnings?.map { _ in "(hidden)" } }
         return [status]
     }
@@ -239,7 +241,7 @@ extension InternalSchema.Of<PipelineStatus> {
         return !view.isActive ? "building" : view.stoppedTables.isEmpty ? "ready" : "stale"
     }
 
-    /// The records below the relation that queries do not see yet.
+    /// The number of records in the relation's inputs that queries do not see yet.
     fileprivate var lag: Int64 {
         var (open, seen): ([RelationID], Set<RelationID>) = (relation.dependencies, [])
         var lags: [String: Int64] = [:]

@@ -5,7 +5,8 @@ internal import Quality
 internal import SQL
 internal import Session
 
-/// `dataprism.expectations` and `dataprism.alerts`. They read committed rows, so their counts are exact.
+/// The system tables `dataprism.expectations` and `dataprism.alerts`, which show the state of checks on data quality
+/// and of alerts. They query committed rows, so their counts are exact.
 extension InternalSchema {
     static let ofQuality: [SystemTable] = [expectations, alerts]
 
@@ -65,7 +66,8 @@ extension InternalSchema {
             ]
             let lines: [[Datum]] = isShown ? found ?? [] : []
             for var line in lines.isEmpty ? [quiet] : lines {
-                // They have values of the owner's rows.
+                // Labels, annotations and errors may contain values from rows, so the client must be allowed to read
+                // the alert.
                 if !context.allows(.read(relation.id)) { (line[1], line[2], line[4]) = (.null, .null, .null) }
                 rows.append([
                     .text(relation.schemaName), .text(relation.localName), line[0], line[1], line[2], line[3],
@@ -121,7 +123,8 @@ extension SystemContext {
         allows(.steer(relation.id)) ? text.map(Datum.text) ?? .null : .null
     }
 
-    /// Neither rows nor a failure while the relation is being built or has just gone.
+    /// Runs a query about the relation, and returns its rows or its error. Both are nil while the relation is being
+    /// built, or if it has just been dropped.
     fileprivate func rows(
         of relation: Relation, _ query: String, _ reader: SQLSession
     ) async throws(SessionError) -> ([[Datum]]?, String?) {

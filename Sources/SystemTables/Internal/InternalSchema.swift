@@ -31,16 +31,17 @@ enum InternalSchema {
 
     // MARK: The catalog
 
-    /// A relation that the client may see, with something about it.
+    /// A relation that the client may see, together with the data for one row about it.
     struct Of<Part> {
         let relation: Relation
         let part: Part
         let context: SystemContext
 
-        /// Statements and errors may tell what a view hides. They are for its owner and for operators.
+        /// Returns the text only to the relation's owner and to operators, because statements and errors may reveal
+        /// what a view hides.
         func inner(_ text: @autoclosure () -> String?) -> String? { context.allows(.steer(relation.id)) ? text() : nil }
 
-        /// The same for an error of a connector, which may also quote a row.
+        /// Like ``inner(_:)``, for the error of a connector, which may also quote a row.
         func error(_ text: String?) -> String? {
             inner(text).map { context.rights?.shown(error: $0, of: relation) ?? $0 }
         }
