@@ -1,12 +1,15 @@
 package import Dataflow
 
-/// What a role can be granted. The texts are stored.
+// The stored model of access control: roles, their grants, and the operations that change them. Every node builds the
+// same `Access` value from the control log, so a right or a log-in holds on all nodes.
+
+/// A kind of right that a role can be granted. The raw values are a stored format.
 package enum Right: String, Hashable, Sendable, Codable, CaseIterable {
     case select, insert, update, delete, execute
     /// The right to read a relation's earlier rows, as far as `select` shows them.
     case history
     case create, files, addresses, secrets
-    // Only ready-made roles have these.
+    // Only the built-in roles (see `Access.readyMade`) have the following rights.
     case monitor, operate, admin
 
     package static let ofRows: [Right] = [.select, .insert, .update, .delete]
@@ -52,7 +55,7 @@ package struct Grant: Hashable, Sendable, Codable {
     }
 }
 
-/// What all members of a role together may use on one node.
+/// A limit on a resource that all members of a role together may use on one node.
 package enum RoleLimit: String, Hashable, Sendable, Codable, CodingKeyRepresentable, CaseIterable {
     case connections, queries, memory
     case viewMemory = "view_memory"
@@ -94,7 +97,7 @@ package enum AccessOperation: Hashable, Sendable, Codable {
     case dropProvider(String)
     /// Revokes all that was granted by options which are gone.
     case cascade
-    /// Puts a policy in the place of the one with this name, if there is one. nil drops it.
+    /// Replaces the row policy with this name, or adds the policy if there is none. A nil policy drops the old one.
     case policy(RelationID, name: String, RowPolicy?)
     case rowSecurity(RelationID, isEnabled: Bool)
     indirect case defaults(RoleDefaults.Operation)
@@ -145,7 +148,7 @@ package struct Access: Hashable, Sendable, Codable {
     private static let providersMax: Int = 16
     private static let policiesMax: Int = 1_000
 
-    /// Ready-made roles are here only once they were changed.
+    /// The roles by name. A built-in role has an entry only once it has been changed.
     private var roles: [String: Role] = [:]
     /// The tokens, by id.
     package private(set) var tokens: [String: Token] = [:]
@@ -174,7 +177,7 @@ package struct Access: Hashable, Sendable, Codable {
             || roles.contains { $0.key == Self.admin ? $0.value.verifier != nil : $0.value.canLogIn }
     }
 
-    /// These roles, and all that they are members of.
+    /// Returns these roles, and all roles that they are members of, directly or indirectly.
     package func closure(of names: [String]) -> Set<String> {
         var (found, open): (Set<String>, [String]) = ([], names)
         while let name: String = open.popLast() {
@@ -195,7 +198,7 @@ package struct Access: Hashable, Sendable, Codable {
             hint: "REVOKE … CASCADE takes these away, too.")
     }
 
-    /// The grants that no chain of grant options leads to from an owner.
+    /// The grants whose grantor has no grant option that goes back to an owner or an administrator.
     package var abandoned: [(role: String, grant: Grant)] {
         var open: [(role: String, grant: Grant)] = roles.flatMap { name, role in
             role.grants.filter { $0.grantor != nil }.map { (name, $0) }
@@ -295,8 +298,8 @@ package struct Access: Hashable, Sendable, Codable {
         rowSecurity = all
     }
 
-    /// New relations get their default grants. Those that take the place of others get their grants and policies.
-    /// `catalog` is that before the change.
+    /// Gives new relations their default grants. A relation that replaces another gets that relation's grants and
+    /// policies. `catalog` is the catalog before the change.
     package mutating func follow(_ operations: [CatalogOperation], _ catalog: CatalogState) {
         let given: [RoleDefaults.Given] = defaults?.grants(onNewObjectsOf: operations, catalog) ?? []
         give(given.filter { Right.ofRelations.contains($0.grant.right) })
@@ -329,8 +332,8 @@ package struct Access: Hashable, Sendable, Codable {
         }
     }
 
-    /// A relation that has no version while a release builds it again keeps its rights. They go to the new version, or
-    /// end with the release.
+    /// Carries rights across the time in which a release rebuilds a relation, and the relation has no version. The
+    /// grants and policies go to the new version, or are removed if the release is not kept.
     mutating func follow(_ release: Release, _ catalog: CatalogState) {
         let still: [Int: Relation] = release.absentRelations
         let before: [Int: Relation] = catalog.releases[release.number]?.absentRelations ?? [:]

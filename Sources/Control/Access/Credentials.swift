@@ -4,6 +4,9 @@ package import Dataflow
 internal import FoundationEssentials
 internal import Glibc
 
+// The means by which clients log in: tokens, password verifiers and identity providers. These values are stored in the
+// control log, so tokens and passwords are kept only as hashes.
+
 /// A secret that stands for a user. The control log has only its hash.
 package struct Token: Hashable, Sendable, Codable {
     package static let prefix: String = "dp_"
@@ -121,7 +124,7 @@ package struct PasswordVerifier: Hashable, Sendable {
 /// An OpenID Connect provider, or an application with a key of its own, whose tokens are a log-in.
 package struct IdentityProvider: Hashable, Sendable, Codable {
     package var name: String
-    /// With a ``key``, the issuer and the audience may be empty. Tokens may then name any.
+    /// With a ``key``, the issuer and the audience may be empty. A token may then name any issuer or audience.
     package var issuer: String
     package var audience: String
     package var userClaim: String

@@ -1,6 +1,9 @@
 package import Actors
 package import Dataflow
 
+// Checks the rights of the owners of sinks, sources, views and recorded functions. These relations keep working while
+// no client is connected, so an owner's loss of a right must stop the relation, or close it to readers.
+
 /// Whether a sink may write, by the rights that its owner has now.
 package enum SinkAuthorization: Hashable, Sendable {
     case allowed
@@ -67,8 +70,8 @@ extension Policy {
         return lacks.count == tables.count ? lacks.first : nil
     }
 
-    /// What the owner of one of the ``closedRelations`` lacks, if this relation is that one or is made of it. The view
-    /// of an administrator may read such a relation, as it may read anything.
+    /// Returns the right that an owner lacks, if this relation is one of the ``closedRelations`` or reads one. A view
+    /// of an administrator may read a closed relation, as it may read anything.
     func lackOfOwner(below id: RelationID, _ catalog: CatalogState) -> String? {
         let closed: [RelationID: String] = closedRelations
         guard !closed.isEmpty else { return nil }
@@ -119,8 +122,9 @@ extension Policy {
         return found
     }
 
-    /// The tables that still get rows although their owners may no longer use their other side, with the reason. No
-    /// task can pause for them: they are external, or share their source with a table that may go on.
+    /// Finds the tables that still get rows although their owners may no longer use the external system, each with the
+    /// reason. No task can pause for these tables: they are external tables, or share their source with a table whose
+    /// owner has the right.
     func findClosedTables() -> [RelationID: String] {
         let tables: [Relation] = catalog.relations(with: .connector)
         let lacking: [(table: Relation, lack: String)] = tables.compactMap { table in
@@ -142,13 +146,13 @@ extension Policy {
 }
 
 extension ConnectorRegistry {
-    /// The one check of files, secrets and addresses: what a connector with these options needs. Require it before the
-    /// node touches any of them.
+    /// Returns the rights to files, secrets and addresses that a connector with these options needs. All such checks go
+    /// through this function. Demand these rights before the node touches any of the three.
     package func demands(of connector: String, _ options: [String: String]) -> [Demand] {
         guard let description: ConnectorDescription = descriptions.first(where: { $0.name == connector }) else {
             return [.right(.admin)]
         }
-        // The address may be that of the Kafka which has the log.
+        // The address may be that of the Kafka cluster that holds Dataprism's log, with its system topics.
         if description.connects, options.values.contains(where: { $0.contains(SystemTopic.prefix) }) {
             return [.right(.admin)]
         }

@@ -2,7 +2,10 @@ internal import Actors
 package import Dataflow
 internal import Synchronization
 
-/// Whom a client has proved to be. What that allows is looked up anew for each statement.
+// Turns a logged-in client into its current rights. A `Client` records only who has logged in, and a `Policy` looks the
+// rights up for each statement, so a change of rights also reaches connections that are already open.
+
+/// Who a client has proved to be. The rights of an identity are looked up anew for each statement.
 package enum Identity: Hashable, Sendable {
     /// The node's own work, such as the pipeline that it is started with.
     case node
@@ -20,7 +23,7 @@ package enum Identity: Hashable, Sendable {
     case guest(String, provider: String, roles: [String], expires: Int64)
 }
 
-/// What a session has set that decides which rows it gets.
+/// The role and the settings of a session, which decide which rows the session gets.
 package struct SessionFacts: Hashable, Sendable {
     /// The role that `SET ROLE` has chosen.
     package var role: String?
@@ -76,7 +79,7 @@ package final class Policy: Sendable {
     /// See ``Access/hasUsers``.
     package let hasUsers: Bool
     package let topics: SortedMap<String, ControlState.Topic>
-    /// By role, the grants that it has from holders of options, without their grantors.
+    /// For each role, the grants that it has received through another role's grant option, with the grantor left out.
     private let passedOn: [String: Set<Grant>]
     /// The ids of the relations with grants on columns.
     let withColumnGrants: Set<String>
@@ -128,7 +131,7 @@ package final class Policy: Sendable {
         access[role: role]?.grants.contains(grant) == true || passedOn[role]?.contains(grant) == true
     }
 
-    /// The one of these roles that has the option to grant this. nil if none has.
+    /// Returns a role among `roles` that has the option to make this grant, or nil if there is none.
     package func grantor(of grant: Grant, among roles: Set<String>) -> String? {
         roles.filter { role in grant.neededOptions.contains { was(role, granted: $0) } }.min()
     }
@@ -155,7 +158,7 @@ package final class Policy: Sendable {
         return client.callsNamedQuery || !rights.sendsNoSQL ? rights : nil
     }
 
-    /// When the user was created that has this name now, or the signing key of the provider that has it.
+    /// Returns the creation time of the user who has the identity's name now, or of the signing key of its provider.
     fileprivate func creation(of identity: Identity) -> Int64? {
         switch identity {
         case .user(let name): access[role: name]?.created

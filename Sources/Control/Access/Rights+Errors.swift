@@ -1,10 +1,12 @@
 package import Actors
 package import Dataflow
 
+// Hides the error messages of connectors from clients who may not read the rows that a message may quote.
+
 /// The error of a sink, a source or a recorded function may quote a row, or repeat what another system has said about
 /// one. Operators manage these connectors, but may not read their rows.
 extension Rights {
-    /// How the reasons begin for which a connector pauses because of its owner's rights.
+    /// The start of each message which says that a connector has paused because its owner lacks a right.
     package static let pausePrefix: String = "it runs with the rights of its owner"
 
     /// Errors that begin with these words come up before any row is sent or read.

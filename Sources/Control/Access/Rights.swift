@@ -1,7 +1,10 @@
 package import Dataflow
 package import Log
 
-/// What a route or a statement needs.
+// The authorization check. A route or a statement names the right that it needs as a `Demand`, and `Rights` decides
+// whether a client meets that demand, so that all interfaces apply the same rules.
+
+/// A permission that an HTTP route or a statement needs.
 package enum Demand: Hashable, Sendable {
     /// A log-in, and no more.
     case logIn
@@ -28,7 +31,7 @@ package enum Demand: Hashable, Sendable {
     case changeColumns(RelationID, Right, [String])
     /// A `change` or `changeColumns` by a statement that itself tests its rows against the policies.
     indirect case withinPolicies(Demand)
-    /// To grant or revoke this by a grant option.
+    /// To make or revoke this grant by means of a grant option.
     case pass(Grant)
     /// To make any kind of change to the relation: insert, update or delete.
     case anyChange(RelationID)
@@ -117,7 +120,7 @@ package struct Rights: Sendable {
         return rights
     }
 
-    /// The session has changed its settings.
+    /// Adopts the session's settings after they have changed.
     package mutating func take(settings: [String: String]) {
         // Only policies read the settings. Without policies they are ignored, because a change discards cached plans.
         if policy.access.rowSecurity != nil { session.settings = settings }
@@ -195,7 +198,7 @@ package struct Rights: Sendable {
         return part
     }
 
-    /// The columns of a relation, if there are grants on any.
+    /// Returns the names of a relation's columns if any of them has a grant, and otherwise an empty list.
     private func grantable(columnsOf id: RelationID, _ catalog: CatalogState) -> [String] {
         policy.withColumnGrants.contains(id.rawValue) ? catalog[id]?.columns.map(\.name) ?? [] : []
     }
@@ -251,7 +254,8 @@ package struct Rights: Sendable {
 
     private struct Holder {
         let roles: Set<String>
-        /// A scope that may create may also do what owners do, as far as its user is one.
+        /// Whether the holder may act as an owner. A token's scope may if it has the right to create, and only for
+        /// objects that the token's user owns.
         let canOwn: Bool
         var isScope: Bool = false
         var testsRows: Bool = false
@@ -270,7 +274,8 @@ package struct Rights: Sendable {
         owns(as: catalog[catalog.serving(for: id)]?.owner, holder)
     }
 
-    /// Whether the version only follows others that the holder owns. Its statement is then the one that serves.
+    /// Whether a release has made this version only to follow changed relations that the holder owns. The version then
+    /// has the same statement as the version that serves.
     private func leads(_ id: RelationID, _ holder: Holder, _ catalog: CatalogState) -> Bool {
         let release: Release? = catalog.releases.all.last { release in
             release.isKept
@@ -432,7 +437,7 @@ package struct Rights: Sendable {
             return holder.isScope || holder.roles.contains(role) || holder.roles.contains(Access.admin)
                 ? nil : "the role \(role)"
         case .be(let name):
-            // A token with a scope must not make one without.
+            // A token with a scope must not be able to create a log-in without a scope.
             return !holder.isScope && name == user && name == login.user || holder.roles.contains(Access.admin)
                 ? nil : "the role admin"
         }

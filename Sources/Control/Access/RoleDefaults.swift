@@ -1,5 +1,8 @@
 package import Dataflow
 
+// Default privileges and stored settings of roles, as in PostgreSQL's `ALTER DEFAULT PRIVILEGES` and `ALTER ROLE …
+// SET`. They let new objects get their grants, and new sessions their settings, without further statements.
+
 /// One right that a role's future objects give to another role. This is a stored format.
 package struct DefaultGrant: Hashable, Sendable, Codable {
     /// The kinds of objects, as `ALTER DEFAULT PRIVILEGES` names them.
@@ -44,7 +47,8 @@ package struct DefaultGrant: Hashable, Sendable, Codable {
         self.isOption = isOption
     }
 
-    /// What the grantee gets on a new object. Everybody may use all schemas and types, so that needs no grant.
+    /// The rights that the grantee gets on a new object. Everybody may use all schemas and types, so that needs no
+    /// grant.
     fileprivate var rights: [Right] {
         switch privilege {
         case .select: [.select]
@@ -59,7 +63,7 @@ package struct DefaultGrant: Hashable, Sendable, Codable {
         }
     }
 
-    /// Such as `SELECT ON NEW TABLES OF ada IN SCHEMA sales`.
+    /// Describes the grant, as in `SELECT ON NEW TABLES OF ada IN SCHEMA sales`.
     package func text(_ catalog: CatalogState) -> String {
         let place: String? = catalog.namespaces.values.first { $0.id == schema }.map { " IN SCHEMA \($0.name)" }
         return (isOption ? "GRANT OPTION FOR " : "")
@@ -93,7 +97,7 @@ package struct StoredSetting: Hashable, Sendable, Codable {
 
 /// What roles begin with: the grants on their new objects, and the settings of their new sessions.
 package struct RoleDefaults: Hashable, Sendable, Codable {
-    /// This is a stored format. The role `public` stands for all roles.
+    /// A change of the defaults. This is a stored format. The role `public` stands for all roles.
     package enum Operation: Hashable, Sendable, Codable {
         case grant([DefaultGrant], isGranted: Bool)
         case set(StoredSetting, role: String)
@@ -272,9 +276,9 @@ extension Relation {
 }
 
 extension Policy {
-    /// The stored settings with which a client's sessions begin. Of two with one name, the later one wins. As in
-    /// PostgreSQL, those of the roles that the user is a member of do not count, and a `role` that the user cannot take
-    /// is left out.
+    /// Returns the stored settings with which a client's sessions begin. Of two settings with the same name, the later
+    /// wins. As in PostgreSQL, the settings of the roles that the user is a member of do not count, and a `role` that
+    /// the user cannot take is left out.
     package func storedSettings(for client: Client, now: Int64) -> [StoredSetting] {
         guard let all: [String: [StoredSetting]] = access.defaults?.settings, !all.isEmpty,
             let rights: Rights = rights(of: client.identity, now: now)

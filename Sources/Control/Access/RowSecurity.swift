@@ -1,5 +1,8 @@
 package import Dataflow
 
+// Row-level security, as in PostgreSQL: the policies of `CREATE POLICY`, and how they combine into the condition that
+// limits which rows a role may read or write.
+
 /// Which rows of a relation some roles may use. This is a stored format.
 package struct RowPolicy: Hashable, Sendable, Codable {
     package var name: String
@@ -22,7 +25,8 @@ package struct RowSecurity: Hashable, Sendable, Codable {
     package var isEnabled: Bool = false
     package var policies: [RowPolicy] = []
 
-    /// The rows that these roles may use, or with `isNew` those that they may leave behind. nil for all.
+    /// Returns the condition on the rows that these roles may use, or nil if they may use all rows. With `isNew`, the
+    /// condition is that on the rows which a write produces.
     func rows(_ right: Right, isNew: Bool = false, for roles: Set<String>) -> Restriction.Rows? {
         guard isEnabled else { return nil }
         let own: [RowPolicy] = policies.filter { ($0.command ?? right) == right && !roles.isDisjoint(with: $0.roles) }

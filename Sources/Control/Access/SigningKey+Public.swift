@@ -1,6 +1,9 @@
 internal import CCrypto
 internal import FoundationEssentials
 
+// Parses the public keys with which an application's JSON Web Tokens are checked. Private keys, weak keys and
+// unsupported curves are refused.
+
 extension SigningKey {
     /// One public key that can check the signatures of tokens.
     package struct PublicKey: Sendable {
@@ -10,7 +13,7 @@ extension SigningKey {
         package let encoded: [UInt8]
     }
 
-    /// What ``publicKeys(in:)`` accepts, for messages.
+    /// Describes the forms that ``publicKeys(in:)`` accepts, for error messages.
     package static let publicKeyForms: String =
         "PEM that begins with -----BEGIN PUBLIC KEY-----, of an RSA key with 2048 to 8192 bits, or of a key for "
         + "P-256, P-384, P-521 or Ed25519"

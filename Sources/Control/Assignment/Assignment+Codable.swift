@@ -1,6 +1,8 @@
 internal import Cluster
 internal import Log
 
+// Encodes and decodes an `Assignment`, which says which worker owns each vnode (a fixed share of all keys).
+
 /// Every node reads every assignment, so the encoding must stay small. An assignment with more than the standard number
 /// of vnodes lists its nodes instead of their thousands of workers.
 extension Assignment: Codable {

@@ -2,6 +2,9 @@ package import Cluster
 internal import Dataflow
 package import Log
 
+// Describes how a cluster's work is divided among its nodes and workers. All nodes act on the same `Assignment`, so
+// they agree where the state of each key is. A generation is the numbered period for which an assignment holds.
+
 /// A worker of a node, in one incarnation of that node.
 package struct WorkerID: Hashable, Comparable, Sendable, Codable, CustomStringConvertible {
     package var node: NodeID
@@ -21,7 +24,7 @@ package struct WorkerID: Hashable, Comparable, Sendable, Codable, CustomStringCo
 
 /// Where the state of a generation begins.
 package struct StartingPoint: Hashable, Sendable, Codable {
-    /// The epoch at which the last generation has paused. 0 if it has not.
+    /// The epoch at which the previous generation paused, or 0 if it did not pause.
     package var epoch: Epoch
     /// Not used: the driver chooses the snapshot.
     package var snapshot: String?

@@ -1,7 +1,10 @@
 package import Cluster
 package import Dataflow
 
-/// What one node has measured for the placement of vnodes.
+// The measured memory and work of the nodes and of their vnodes (fixed shares of all keys). The coordinator places
+// vnodes by these figures, so that the load is spread evenly.
+
+/// The load that one node has measured.
 package struct NodeLoad: Hashable, Sendable, Codable {
     /// The memory that the node has for state, and whether more state can go to its disk.
     package var room: Int
@@ -21,7 +24,7 @@ package struct NodeLoad: Hashable, Sendable, Codable {
     }
 }
 
-/// What all nodes have measured at about one time.
+/// The load that all nodes have measured at about the same time.
 package struct ClusterLoad: Hashable, Sendable {
     /// When the nodes were asked, and who owned the vnodes then.
     package let time: Instant

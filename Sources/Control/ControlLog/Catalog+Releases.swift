@@ -1,6 +1,9 @@
 internal import Cluster
 package import Dataflow
 
+// Questions about releases that the checks of catalog changes need. A release builds new versions of relations beside
+// the versions that serve queries, and then switches the names over.
+
 extension CatalogState {
     /// Whether the relation is a new version that has never served.
     package func isInOpenRelease(_ id: RelationID) -> Bool {
@@ -17,7 +20,7 @@ extension CatalogState {
 }
 
 extension Release {
-    /// The version that does not serve.
+    /// Returns the member's version that does not serve: the new version before the switch, and the old one after it.
     func standing(_ member: Member) -> Version? { state == .switched ? member.old : member.new }
 
     /// The relations whose only version must be built again, by their index among the members.
@@ -46,6 +49,7 @@ extension [CatalogOperation] {
 }
 
 extension WireVersions {
-    /// What a node must speak for several open releases, versions that are built again, and commits with a journal.
+    /// The wire version that a node needs for several open releases, versions that are built again, and commits with a
+    /// journal.
     package static let workflows: Int = 10
 }

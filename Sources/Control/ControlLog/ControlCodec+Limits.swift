@@ -1,5 +1,6 @@
-/// The limits of a control record. They are checked before it is appended, because no node could start behind a record
-/// that it cannot read.
+// Checks the size and the nesting of a record before it is appended to the control log. Every node must read the whole
+// control log to start, so one unreadable record would keep all nodes from starting.
+
 extension ControlCodec {
     /// The most bytes of a record. A change goes to other nodes as one argument of a call, which may have 64 MB.
     package static let bytesMax: Int = 48 << 20

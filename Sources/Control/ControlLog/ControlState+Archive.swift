@@ -2,6 +2,9 @@ internal import Actors
 internal import Cluster
 internal import Dataflow
 
+// Finds the settings of a topic's archive, which keeps old records as Parquet files. Several tables may read one topic,
+// so one of them must be chosen to define the archive's rows.
+
 extension ControlState {
     /// The table whose rows the archive of a topic shows.
     package func archivingTable(of topic: String) -> Topic.Table? {

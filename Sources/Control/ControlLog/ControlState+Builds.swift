@@ -2,7 +2,9 @@ package import Cluster
 internal import Actors
 internal import Dataflow
 
-/// What a later build has written, and this one cannot run.
+// Protects a cluster whose nodes run different builds of Dataprism, as during an upgrade. These checks find records
+// that this build cannot run, and members whose builds are too old for a change.
+
 extension ControlState {
     /// Whether this build understands the record in full.
     package func understands(_ entry: ControlEntry) -> Bool {
@@ -16,7 +18,8 @@ extension ControlState {
         return unknown(deployments.map(\.relation), deployments.flatMap(\.graph.nodes))
     }
 
-    /// The function, connector or option that this build does not know. nil if it can run all of these.
+    /// Describes a function, connector or option of these relations and operators that this build does not know.
+    /// Returns nil if the build can run them all.
     func unknown(_ relations: [Relation], _ nodes: [GraphNode]) -> String? {
         for node in nodes {
             if let key = node.missingFunction { return "function \(key) of \"\(node.owner.label)\" is not known" }
@@ -51,20 +54,22 @@ extension ControlState {
         return .rejected("the build of node \(join.name) cannot read all relations; start a newer one there")
     }
 
-    /// A member that would skip a change of this version. While there is one, the change does not count.
+    /// Returns a member whose build would skip a change of this wire version. Such a change is refused while there is
+    /// one.
     package func member(below version: Int) -> NodeID? {
         cluster.registrations.first { $0.description.wire.highest < version }?.node
     }
 }
 
 extension TableSchema {
-    /// The expressions of its generated columns, and those that convert the records of its former versions.
+    /// The expressions of the table's generated columns, and those that convert the records of its former versions.
     fileprivate var computedValues: [Expression] {
         columns.compactMap(\.generated) + (lineage?.schemaVersions.flatMap(\.values) ?? [])
     }
 
-    /// Whether those call a function that came with ``WireVersions/safeDefaults``. A node of an earlier version does
-    /// not look for unknown functions there, so only the version of the change keeps it from accepting the table.
+    /// Whether ``computedValues`` call a function that came with ``WireVersions/safeDefaults``. A node of an earlier
+    /// version does not look for unknown functions there, so only the version of the change keeps it from accepting the
+    /// table.
     var computesWithNewFunctions: Bool {
         func callsNewFunction(_ value: Expression) -> Bool {
             if case .call(let key, _, _) = value {

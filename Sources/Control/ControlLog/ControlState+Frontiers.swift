@@ -3,10 +3,10 @@ internal import Cluster
 internal import Dataflow
 package import Log
 
-/// Which topics the offsets of a frontier belong to.
-///
-/// Epochs forget a topic once no table reads it. It may then be deleted, and another one of its name begins at offset
-/// 0.
+// Maps the names in a frontier (one offset for each partition) to the topics that exist now. A topic that no table
+// reads may be deleted, and a new topic of the same name begins at offset 0. So the offsets in an old frontier must not
+// be applied to the new topic.
+
 extension ControlState {
     /// The topic with this ``Topic/frontierName``.
     package func topic(inFrontiers name: String) -> Topic? {
@@ -14,7 +14,7 @@ extension ControlState {
         return own?.frontierName == name ? own : nil
     }
 
-    /// The part of a frontier of that control version whose topics have been read ever since.
+    /// Returns the part of a frontier, taken at the control log's `version`, whose topics have been read ever since.
     package func part(of frontier: Frontier, since version: Int64) -> Frontier {
         frontier.part(
             of: frontier.topics.filter { name in
@@ -22,7 +22,8 @@ extension ControlState {
             })
     }
 
-    /// What a snapshot covers of today's topics. nil if its frontier cannot be read.
+    /// Returns a snapshot's frontier, limited to the topics that still exist. Returns nil if the frontier cannot be
+    /// read.
     package func frontier(of snapshot: SnapshotManifest) -> Frontier? {
         Frontier(token: snapshot.frontier).map { part(of: $0, since: snapshot.controlVersion) }
     }

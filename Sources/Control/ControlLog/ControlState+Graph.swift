@@ -2,7 +2,9 @@ internal import Actors
 package import Dataflow
 package import Log
 
-/// Answers which relations and operators depend on which others.
+// Answers which relations, operators and topics depend on which others. The answers decide whether a new relation fits
+// the running graph, which views a suspension affects, and whether old records are still needed.
+
 extension ControlState {
     /// Returns the operators that a relation owns.
     package func nodes(of id: RelationID) -> [GraphNode] { catalog.nodes(ownedBy: [id]) }
@@ -132,7 +134,7 @@ extension Deployment {
 }
 
 extension ControlState {
-    /// Why these relations need records below an offset. nil if they do not.
+    /// Returns why `readers` still need the partition's records below `offset`, or nil if they do not.
     package func need(of partition: TopicPartition, below offset: Int64, by readers: [RelationID]) -> String? {
         guard !readers.isEmpty else { return nil }
         let names = readers.map { "\"\(catalog.name(of: $0))\"" }.joined(separator: ", ")

@@ -33,7 +33,7 @@ extension ControlState {
         return followOptions(of: id)
     }
 
-    /// Lets the topic of an external table be read with the options that the table has now.
+    /// Plans the topic of an external table again, so that the topic is read with the table's current options.
     private mutating func planAgain(_ schema: TableSchema) -> String? {
         do throws(OptionError) {
             let plan: TopicPlan = try connectors.plan(of: schema, found: topics[schema.topic]?.files ?? [])

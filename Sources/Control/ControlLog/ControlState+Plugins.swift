@@ -1,7 +1,9 @@
 internal import Cluster
 package import Dataflow
 
-/// Answers which functions of plug-ins the views call, and which nodes lack them.
+// Answers which functions of plug-ins the views call, and which nodes lack them. Each node loads its own plug-ins, and
+// a node that lacks a needed function must get no work.
+
 extension ControlState {
     /// The keys of the plug-in items that running operators call.
     var calledPlugins: Set<String> {

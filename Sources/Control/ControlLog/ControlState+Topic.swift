@@ -3,6 +3,9 @@ package import Dataflow
 package import Log
 package import Reading
 
+// What the control state records about each topic of the log that a table reads: its partitions, its tables, and which
+// records may have been deleted. Readers need this to know where each table's records begin.
+
 extension ControlState {
     /// A topic that at least one table reads.
     package struct Topic: Sendable, Hashable {
@@ -17,7 +20,8 @@ extension ControlState {
         package var createdTime: Int64
         /// The tables that read the topic, in order of deployment, and where each begins.
         package var tables: [Table]
-        /// For each partition, the offset below which records may be deleted. Missing for those that are whole.
+        /// For each partition, the offset below which records may be deleted. A partition that has all records has no
+        /// entry.
         package var trimmed: [Int: Int64] = [:]
         /// The ends of the partitions at each point where another primary key may have begun to place the records,
         /// oldest first. A row before such a point and its deletion after it may lie in different partitions, so no
@@ -30,9 +34,10 @@ extension ControlState {
             package var schema: TableSchema
             package var node: OperatorID
             package var start: [Int: Int64]
-            /// For each partition, the highest event time among the deleted records. It decides which others are late.
+            /// For each partition, the highest event time among the deleted records. It decides which later records are
+            /// late.
             package var highest: [Int: Int64]?
-            /// What is kept instead of ``highest`` for partitions whose deleted records had origin markers.
+            /// Replaces ``highest`` for partitions whose deleted records had origin markers.
             package var origins: [Int: Origins]?
         }
 

@@ -1,6 +1,8 @@
 internal import Actors
 package import Dataflow
 
+// Checks the changes of the catalog that delete topics of the log.
+
 /// A topic is deleted in two changes. The first marks it, while no table reads it. Then any node deletes it, and the
 /// second change frees its name. So a crash leaves nothing half deleted, and no new table gets the old records.
 extension ControlState {

@@ -1,6 +1,9 @@
 internal import Cluster
 package import Log
 
+// The outcome of applying a record of the control log, and the checks of a change's author and history link. Every node
+// runs these checks on the same records, so all nodes accept and refuse the same changes.
+
 extension ControlState {
     /// Why a view is no longer kept up to date.
     package struct Suspension: Hashable, Sendable, Codable {
@@ -16,13 +19,13 @@ extension ControlState {
 
     package enum Verdict: Sendable, Equatable {
         case accepted
-        /// What the record expects is out of date.
+        /// The record was made for a state that has changed since.
         case stale(expected: Int64)
         case rejected(String)
     }
 
-    /// Why a change of the catalog by `author` does not count. nil if it does. In logs that no node has joined, records
-    /// have no authors.
+    /// Returns why a change of the catalog by `author` is refused, or nil if the author may make it. In a log that no
+    /// node has joined, records have no authors.
     func refusal(author: Incarnation?) -> Verdict? {
         guard gap == nil else {
             return .rejected("an earlier change is of a later release than this node's build: upgrade this node")

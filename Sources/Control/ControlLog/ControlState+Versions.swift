@@ -2,7 +2,10 @@ internal import Actors
 package import Dataflow
 internal import Log
 
-/// Versions of relations that run side by side, and the state that new ones take from old ones.
+// Answers questions about versions of a relation that run side by side during a release: which version serves, and
+// which state a new version can inherit from the old version in a snapshot. Inheriting state spares the new version a
+// replay of old records, which may have been deleted.
+
 extension ControlState {
     /// The tables that judge a topic's new records and run its connector.
     package func servingTables(of topic: Topic) -> [Topic.Table] { topic.tables(servingIn: catalog) }
@@ -17,7 +20,7 @@ extension ControlState {
         if let lease: Inheritance = snapshot.loans?[successor.from], lease.rows != nil {
             return successor.takingRows(through: lease)
         }
-        // A sink's former version goes with the switch.
+        // The switch removes a sink's former version from the catalog, so that version is found by its sequence number.
         guard catalog[successor.from].map(snapshot.has) ?? (snapshot.input(of: relation) == successor.sequence),
             relation.schema?.primaryKey.isEmpty != false || successor.rows != nil, lies(snapshot, at: successor.limits)
         else { return nil }
@@ -38,7 +41,7 @@ extension ControlState {
         snapshot.has(relation) || inheritance(of: relation.id, from: snapshot) != nil
     }
 
-    /// See ``SnapshotSource/successors``.
+    /// Returns the state that each of these relations inherits in the snapshot. See ``SnapshotSource/successors``.
     func successors(among ids: Set<RelationID>, of snapshot: SnapshotManifest) -> [RelationID: Inheritance]? {
         var successors: [RelationID: Inheritance] = [:]
         for id in ids { successors[id] = inheritance(of: id, from: snapshot) }

@@ -1,5 +1,8 @@
 package import Dataflow
 
+// The stored records of the history of definitions, which says who changed which relation, schema or connection, and
+// when. The history has a topic of its own, and the control state keeps only a link to its newest record.
+
 /// Where a record of the topic `_dataprism.history` is. This is a stored format.
 package struct HistoryLink: Hashable, Sendable, Codable {
     package var offset: Int64
@@ -73,7 +76,7 @@ package struct DefinitionChange: Hashable, Sendable, Codable {
         }
     }
 
-    /// What stands in the place of a quoted text that an erasure has removed.
+    /// The text that replaces a quoted text which an erasure has removed.
     package static let erasedText: String = "[erased]"
 
     package var subject: Subject

@@ -2,19 +2,22 @@ internal import Actors
 internal import Cluster
 package import Dataflow
 
+// Finds which wire version a change of the catalog needs, from the features of its tables and sinks. During an upgrade,
+// a cluster has nodes of older builds, which must not get definitions that they would misread.
+
 extension WireVersions {
-    /// What a node must speak for ordered sinks, for keys and groups in Kafka, for virtual topics that expire,
-    /// for generated columns and for joins by append time.
+    /// The wire version that a node needs for ordered sinks, for keys and groups in Kafka, for virtual topics that
+    /// expire, for generated columns and for joins by append time.
     package static let topics: Int = 12
 }
 
 extension [CatalogOperation] {
-    /// Whether they create a table whose reading rules need ``WireVersions/safeDefaults``.
+    /// Whether these operations create a table whose reading rules need ``WireVersions/safeDefaults``.
     package var needUnambiguousRules: Bool {
         deployments.contains { $0.relation.schema?.rules.needsSafeDefaults == true }
     }
 
-    /// Whether they create a column of an upstream type, which came with ``WireVersions/safeDefaults``.
+    /// Whether these operations create a column of an upstream type, which came with ``WireVersions/safeDefaults``.
     var needUpstreamTypes: Bool {
         deployments.contains { $0.relation.columns.contains { $0.modifier?.upstreamType != nil } }
     }
@@ -32,7 +35,7 @@ extension [CatalogOperation] {
         }
     }
 
-    /// Whether they need ``WireVersions/topics``.
+    /// Whether these operations need ``WireVersions/topics``.
     var needTopics: Bool {
         func isNew(_ options: [String: String]) -> Bool {
             ["key_format", "key_columns", "value_columns", "group_id"].contains { options[$0] != nil }

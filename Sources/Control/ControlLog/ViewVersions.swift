@@ -1,7 +1,9 @@
 package import Dataflow
 
+// Recognises two versions of a view that differ only in their query plan, so that one can stand in for the other.
+
 extension CatalogState {
-    /// Whether only new plans have led from one version to the other. Then both have the same rows at all times.
+    /// Whether only `REPLAN` releases have led from `old` to `new`. Both versions then have the same rows at all times.
     package func isReplanned(_ old: RelationID, as new: RelationID) -> Bool {
         var successor: RelationID = old
         for release in releases.all where release.state == .switched && release.keep == 0 {

@@ -2,16 +2,18 @@ internal import Cluster
 internal import Dataflow
 internal import Log
 
-/// Gives the work to the nodes. After a failure, a new generation begins from a snapshot. Any other change is a
-/// ``Move``.
+// The coordinator's decisions about which nodes get which work. After a failure, a new generation (a numbered
+// assignment of the work) begins from a snapshot. Any other change is made as a `Move` where possible, so that epochs
+// keep running.
+
 extension CoordinatorDecisions {
-    /// Each new view may need another generation before its rows can move. This many are enough for one move.
+    /// The most generations that may begin for one move. Each new view may need another before its rows can move.
     private static let handoversMax: Int = 6
 
     mutating func assign(_ facts: Facts, now: Instant, into effects: inout [Effect]) {
         let cluster = facts.cluster
         let members = cluster.registrations.filter { registration in
-            // A suspect keeps the work that it has, but gets none if it is new: all would wait for it.
+            // A suspected node keeps the work that it has. A new one gets no work, because all nodes would wait for it.
             let unfit: MemberStatus = cluster.assignment?.contains(registration.node) == false ? .suspect : .dead
             return registration.isAdmitted && !unreported.contains(registration.node)
                 && (registration.node == facts.own
@@ -118,7 +120,7 @@ extension CoordinatorDecisions {
         append(.assign(after: record.after), .assign(record), now: now, into: &effects)
     }
 
-    /// Tasks can come and go without moving anything else.
+    /// Places the connector tasks anew if they have changed. That needs no new generation, and moves no vnodes.
     private mutating func place(_ facts: Facts, now: Instant, into effects: inout [Effect]) {
         guard let assignment = facts.cluster.assignment else { return }
         let tasks = AssignmentPlanner.place(facts.tasks, in: assignment)

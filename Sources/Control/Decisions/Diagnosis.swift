@@ -1,6 +1,9 @@
 internal import Cluster
 
-/// Finds the fewest nodes whose troubles explain the reports of all members. See docs/decisions/0139-sick-nodes.md.
+// Decides which nodes are sick: alive, but unable to do their work. One fault shows in the reports of several members,
+// so the coordinator looks for the fewest nodes that explain all reports, and takes the work only from those. See
+// docs/decisions/0139-sick-nodes.md.
+
 extension CoordinatorDecisions.Facts {
     private typealias Link = (from: NodeID, to: NodeID)
 

@@ -3,11 +3,15 @@ package import Dataflow
 package import Log
 internal import Reading
 
+// The driver's record of the input of the main dataflow (the running graph of all active views): which topics are read,
+// which have stopped, and what the workers last reported for each partition. The driver derives the read limits and the
+// watermarks of each step from this record.
+
 /// Why a virtual file topic is no longer read.
 package struct StoppedSource: Sendable, Hashable {
     package var message: String
-    /// Whether records are missing that its frontier covers. Then its readers have no rows at any later epoch.
-    /// Otherwise, their rows up to the frontier are correct and stay.
+    /// Whether records below the topic's frontier are missing. If so, the topic's readers have no rows at any later
+    /// epoch. Otherwise, their rows up to the frontier are correct and stay.
     package var isLost: Bool
 
     package init(message: String, isLost: Bool) {
@@ -56,7 +60,7 @@ package struct DataflowSources: Sendable {
         found[topic] = ends.values.contains { $0 > 0 } ? ends : nil
     }
 
-    /// The ends that were found in topics which have a table now, and no feeds yet.
+    /// Removes and returns the end offsets in `found` of the topics that have a table now, but are not read yet.
     mutating func takeFound(_ controlState: ControlState) -> [[TopicPartition: Int64]] {
         let due: [String: [TopicPartition: Int64]] = found.filter { controlState.topics[$0.key] != nil }
         for name in due.keys { found[name] = nil }
@@ -168,14 +172,16 @@ package struct SourceReports: Sendable {
         }
     }
 
-    /// The watermarks for the main dataflow's next step. Among the changed ones, `Int64.min` stands for none.
+    /// Returns the watermarks for the main dataflow's next step. With `onlyChanged`, `Int64.min` stands for no
+    /// watermark.
     mutating func takeWatermarks(onlyChanged: Bool, _ controlState: ControlState) -> [RelationID: Int64] {
         let tables: Set<RelationID> = exchange(&changed, with: [])
         guard onlyChanged else { return operatorWatermarks(controlState) }
         return Dictionary(uniqueKeysWithValues: tables.map { ($0, operatorWatermark(of: $0, controlState) ?? .min) })
     }
 
-    /// The watermarks of event times, and those that say that a table without an event time is loaded.
+    /// Returns the watermarks of event times, and the watermarks which signal that a table without an event time is
+    /// loaded.
     func operatorWatermarks(_ controlState: ControlState) -> [RelationID: Int64] {
         var watermarks: [RelationID: Int64] = [:]
         for table in reports.keys { watermarks[table] = operatorWatermark(of: table, controlState) }

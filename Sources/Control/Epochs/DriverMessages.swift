@@ -3,12 +3,15 @@ package import Cluster
 package import Dataflow
 package import Log
 
-/// The events and effects that pass between the driver and its shell, which is the code that does the driver's I/O.
+// The events and effects of the `EpochDriver`, the state machine that begins and commits epochs. The driver does no
+// I/O, so that it can be simulated. The code around it, its shell, carries out the effects and reports their results as
+// events.
+
 extension EpochDriver {
     package enum Event: Sendable {
         /// This node drives the generation, together with these others.
         case begin(with: [NodeID])
-        /// A node takes part.
+        /// The given node has begun to take part in the generation.
         case began(NodeID)
         /// A node does not take part yet, or cannot be reached.
         case unreached(NodeID, CoordinationError)
@@ -108,11 +111,11 @@ extension EpochDriver {
         case end(CoordinationError)
     }
 
-    /// What all workers do between two steps, or as a step.
+    /// A command that all workers carry out, either as a step or between two steps.
     package enum Command: Sendable, Equatable {
         /// Install into the command's dataflow. Create the dataflow first if `isNew`.
         case install(DataflowSetup, isNew: Bool)
-        /// Give the main dataflow what former workers kept, before its first step.
+        /// Restore the state that former workers have saved into the main dataflow, before its first step.
         case restore(SnapshotSource)
         case run(StepPlan)
         /// The main dataflow takes over what another dataflow has built, and that dataflow ends.

@@ -1,6 +1,9 @@
 package import Cluster
 package import Dataflow
 
+// The requests that any node can send to the driver, and their form on the wire. The driver runs the epochs, so changes
+// of the catalog and requests for snapshots must go through its node.
+
 /// A change of the catalog that the driver must decide.
 package struct ChangeRequest: Sendable, Hashable {
     /// The catalog version that the operations were compiled for.
@@ -103,7 +106,7 @@ extension DriverRequest: Codable {
 package struct ChangeAnswer: Sendable, Hashable, Codable {
     /// The version that the change created.
     package var version: Int64
-    /// What has been committed since.
+    /// The notice of what has been committed since the change.
     package var notice: CommitNotice
 
     package init(version: Int64, notice: CommitNotice) {

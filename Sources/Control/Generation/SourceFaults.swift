@@ -1,7 +1,9 @@
 package import Dataflow
 internal import Log
 
-/// Which sources have stopped, and which relations could not be built.
+// Refuses queries and new relations that depend on a source that has stopped, or on a failed build. Their rows would be
+// wrong, so the client gets the reason instead.
+
 extension EpochProgress {
     /// Why a relation cannot answer. nil if it can.
     package func lostReason(_ id: RelationID, _ controlState: ControlState) -> String? {

@@ -1,5 +1,8 @@
 package import Dataflow
 
+// Tries out the operators of a new relation, so that a graph which cannot be installed is refused before it reaches the
+// real workers.
+
 extension ControlState {
     /// Installs new operators on a throwaway worker, and returns why that fails, or nil if it works.
     package func installError(of new: [GraphNode]) -> GraphError? {

@@ -2,6 +2,9 @@ internal import Cluster
 package import Actors
 package import Dataflow
 
+// Derives from the catalog the sources that connectors must run, and the tables that they feed. During a release, one
+// source feeds several versions of a table, so their columns and their orders must be combined.
+
 extension ControlState {
     /// The sources of all tables that have tasks.
     package var sourceGroups: [SourceGroup] {
@@ -25,8 +28,8 @@ extension ControlState {
         {
             table.options["newest_by"] = table.columns[column].name
         }
-        // Such a connector stores only the columns that it is asked for, and the other version of a release needs its
-        // own.
+        // A connector that copies tables stores only the columns that it is asked for, so the columns of the release's
+        // other version are added.
         for other in topic.tables.map(\.schema) where other.id != table.id && connectors.copiesTables(table) {
             // A renamed column is read under its other name.
             var known: Set<String> = Set(table.columns.map(\.name)).union((table.lineage?.fields.aliases ?? [:]).keys)
@@ -40,7 +43,7 @@ extension ControlState {
         guard connectors.copiesTables(table), var lineage = table.lineage,
             topic.tables.contains(where: { $0.schema.id == lineage.predecessor })
         else { return table }
-        // The kept version knows only the former names, and this one knows both.
+        // The older version that is kept knows only the former column names, while this version knows both names.
         for (former, name) in lineage.renamed where lineage.fields.aliases.removeValue(forKey: former) != nil {
             for place in table.columns.indices where table.columns[place].name == name {
                 table.columns[place].name = former
@@ -58,7 +61,7 @@ extension ControlState {
         guard var orders: SinkOrders = all.first else { return nil }
         orders.isPaused = all.contains(where: \.isPaused)
         (orders.resetAt, orders.retriedAt) = (all.compactMap(\.resetAt).max(), all.compactMap(\.retriedAt).max())
-        // A running task takes these with its table.
+        // A running task gets the accepted changes together with its table, so they are left out here.
         orders.accepted = nil
         return orders == SinkOrders() ? nil : orders
     }
@@ -77,7 +80,7 @@ extension ControlState {
         group.members.flatMap { topics[$0.schema.topic]?.tables.map(\.schema) ?? [] }
     }
 
-    /// What users call a task of an assignment: its table's name, and for later tasks a slash and their number.
+    /// Returns the name under which users see a task: its table's name, and for later tasks a slash and their number.
     package func name(ofTask task: String) -> String {
         // Only the id of a shared source has a blank.
         if task.contains(" "), let shared: SourceGroup = sourceGroups.first(where: { $0.id == task }),

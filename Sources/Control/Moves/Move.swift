@@ -1,8 +1,11 @@
 package import Cluster
 package import Log
 
+// The records with which vnodes (fixed shares of all keys) move between workers while epochs keep running. They let
+// nodes join, drain and even out their load without a recovery from a snapshot.
+
 extension WireVersions {
-    /// Vnodes move while epochs run, and backfills have checkpoints.
+    /// The wire version from which vnodes move while epochs run, and backfills have checkpoints.
     package static let moves: Int = 12
 }
 
@@ -23,7 +26,7 @@ package struct Move: Hashable, Sendable, Codable {
 }
 
 extension ClusterRecord {
-    /// The coordinator wants this assignment. It replaces a move that is under way.
+    /// The record in which the coordinator plans a move to `target`. It replaces any move that is under way.
     package struct Plan: Hashable, Sendable, Codable {
         package var target: Assignment
         package var author: Incarnation
@@ -38,7 +41,7 @@ extension ClusterRecord {
         }
     }
 
-    /// The driver says how far a move is.
+    /// The record in which the driver reports the progress of a move.
     package struct Moved: Hashable, Sendable, Codable {
         package var generation: Generation
         package var author: Incarnation

@@ -3,7 +3,10 @@ internal import Cluster
 internal import Dataflow
 internal import Log
 
-/// Plans new versions of tables that need no old records, because they continue from the state of another version.
+// Plans how a new version of a table starts from the state of its former version, so that the old records need not be
+// read again. A table with a key either borrows the former version's rows, which means that it shares them, or takes
+// them from a snapshot.
+
 extension BackfillPlanner {
     /// Decides for a change that consists of one such table. Returns nil for any other change, or if the table cannot
     /// begin this way.
@@ -35,8 +38,8 @@ extension BackfillPlanner {
     /// The most records that a borrower reads again to fill added columns. With more, converting all rows is no slower.
     private static let rereadRecordsMax: Int64 = 1_000_000
 
-    /// The new version borrows the former one's rows. First it reads the newest records again, if some have a field for
-    /// an added column.
+    /// Plans that the new version borrows the former version's rows. If some of the newest records have a field for an
+    /// added column, a backfill first reads these records again.
     private func borrow(_ nodes: [GraphNode], after succession: TableSuccession) -> Decision? {
         guard succession.agrees(below: dataflow.clock.frontier),
             var source: DataflowSetup.Source = source(after: succession),
@@ -72,8 +75,8 @@ extension BackfillPlanner {
     /// The fewest records for which a table waits for a snapshot. With fewer, reading them all again is quicker.
     private static let recordsWorthSnapshot: Int64 = 100_000
 
-    /// The table begins with its rows in a snapshot, or with those of its former version, and reads only the records
-    /// behind these.
+    /// Plans a backfill that takes the rows of the table, or of its former version, from a snapshot, and then reads
+    /// only the later records.
     private func backfill(_ nodes: [GraphNode], of table: Relation, after succession: TableSuccession?) -> Decision? {
         guard let topic: ControlState.Topic = controlState.topics(of: [table.id]).first,
             succession != nil || topic.plan.origin.isStored,
@@ -130,7 +133,8 @@ extension Relation {
 }
 
 extension ChangeQueue {
-    /// Queues each table that may take its state as a change of its own. Returns the rest, which keeps the version.
+    /// Queues each table that may take its former version's state as a separate change. Returns the rest of `change`,
+    /// which keeps the change's version number.
     mutating func addSuccessors(of change: Activation) -> Activation {
         guard case .deploy(var ids, let nodes) = change.change, change.slice == nil else { return change }
         var rest: Activation = change

@@ -3,16 +3,20 @@ internal import Cluster
 internal import Dataflow
 internal import Log
 
-/// Which snapshots give a new version the state of its equivalents.
+// Decides whether a new version of a view or sink can start from a snapshot of its former version, instead of replaying
+// all records. The compiler pairs operators of the new version with their equivalents: operators of the former version
+// whose state they can take over. The checks here make sure that a snapshot has all needed state, on the right workers,
+// and computed from the same accepted records.
+
 extension ResumePlanner {
-    /// Whether a dataflow with these operators can begin with the snapshot, although that has only the relation's
-    /// former version.
+    /// Whether the operators `nodes` of `relation` can start from a snapshot that has only the relation's former
+    /// version.
     func inherits(_ relation: Relation, _ nodes: [GraphNode], from snapshot: SnapshotManifest) -> Bool {
         guard let successor: Inheritance = controlState.inheritance(of: relation.id, from: snapshot) else {
             return false
         }
-        // The relation was borrowing at the snapshot, so the main dataflow had all its state and knew that the rows
-        // were the same.
+        // At the snapshot, the relation was sharing (borrowing) the former version's state. So the main dataflow had
+        // all state that the relation needs, and knew that both versions had the same rows.
         if snapshot.loans?[relation.id] != nil { return true }
         let former: [GraphNode] = formerNodes(of: relation, successor)
         let formerIDs: Set<OperatorID> = Set(former.map(\.id))
@@ -36,8 +40,10 @@ extension ResumePlanner {
         return controlState.catalog.nodes(upTo: read) + input.nodes
     }
 
-    /// After vnodes have moved, the rows of some operators lie where their contents say (``StateMove``). The state
-    /// behind such an operator fits only behind its equivalent, unless an exchange lies between.
+    /// Whether the inherited state is on the workers where the new operators will look for it. After vnodes have moved,
+    /// the rows of some operators are placed by their contents (``StateMove``). State downstream of such an operator is
+    /// usable only if the new version has that operator's equivalent, or if an exchange in between redistributes the
+    /// rows.
     private func liesAlike(_ nodes: [GraphNode]) -> Bool {
         guard !dataflow.spread.isEmpty else { return true }
         var alike: Set<OperatorID> = Set(nodes.map(\.id))
@@ -67,14 +73,15 @@ extension ResumePlanner {
             }
     }
 
-    /// Whether the tables have accepted the same records as the former version's, as far as the snapshot has them.
+    /// Whether the tables that the new version reads have accepted the same records as the tables that the former
+    /// version read, at least up to the snapshot.
     private func judgeAlike(
         _ relation: Relation, _ nodes: [GraphNode], _ former: [GraphNode], by snapshot: SnapshotManifest
     ) -> Bool {
         let formerTables: Set<RelationID> = Set(former.map(\.owner))
         return GraphInputs(of: nodes, controlState.catalog).tables.subtracting(formerTables).allSatisfy { id in
             guard let table: Relation = controlState.catalog[id] else { return false }
-            // A sink has also written what came after the snapshot.
+            // A view needs agreement only up to the snapshot. A sink has also written the rows of later records.
             let isTheOnlyState: Bool = table.inheritance?.sameColumns == nil && table.inheritance?.keepsTimes != false
             if relation.kind != .sink, isTheOnlyState || !hasServed(table, by: snapshot) {
                 return true
@@ -85,7 +92,7 @@ extension ResumePlanner {
         }
     }
 
-    /// Whether the snapshot may have records that a table's new version has judged by its own rules.
+    /// Whether the snapshot may cover records that the table's new version has accepted or refused by its own rules.
     private func hasServed(_ table: Relation, by snapshot: SnapshotManifest) -> Bool {
         if table.inheritance?.keepsTimes == false, let schema: TableSchema = table.schema,
             let rule: TimeRule = schema.timeRules?.dropFirst().first(where: { $0.judges(like: schema.statedTimeRule) })
@@ -104,7 +111,7 @@ extension ResumePlanner {
         return topic.partitions.contains { frontier[$0] > border[$0.partition] ?? 0 }
     }
 
-    /// The newest snapshot with which these operators of a view can go on from their equivalents.
+    /// Returns the newest snapshot from which these operators of a view can take the state of their equivalents.
     func snapshot(forEquivalentsOf relation: Relation, _ nodes: [GraphNode]) -> SnapshotManifest? {
         snapshots(for: relation.id).first {
             inherits(relation, nodes, from: $0) && hasRecords(for: nodes, behind: $0)
@@ -112,8 +119,8 @@ extension ResumePlanner {
         }
     }
 
-    /// Whether the next snapshot is better than the `usable` one: it has state that the operators need, or it spares
-    /// them the records that came before the new version.
+    /// Whether to wait for the next snapshot. That pays if no snapshot is `usable` and the next will have the needed
+    /// state, or if the next spares the operators the records that came before the new version.
     func awaitsSnapshot(_ relation: Relation, _ nodes: [GraphNode], has usable: SnapshotManifest?) -> Bool {
         guard let successor: Inheritance = relation.inheritance, successor.limits == nil,
             badSnapshots[relation.id] == nil,

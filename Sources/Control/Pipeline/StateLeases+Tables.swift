@@ -3,10 +3,12 @@ internal import Cluster
 internal import Dataflow
 internal import Log
 
-/// The leases of tables with a key. No operator can read a table that borrows, so a table borrows only together with
-/// all its views.
+// Decides when a new version of a table with a key can borrow (share) the rows of its former version, the lender, so
+// that a release needs no second copy of the rows. A lease describes such a loan. No operator can read a table that
+// borrows, so a table borrows only together with all its views.
+
 extension StateLeases {
-    /// How a new version borrows the rows of its former one. nil if it needs rows of its own.
+    /// Returns the lease by which a new version borrows its former version's rows, or nil if it needs rows of its own.
     func lease(after succession: TableSuccession) -> StateLease? {
         let table: Relation = succession.table
         guard controlState.member(below: WireVersions.safeDefaults) == nil, !dataflow.endedLeases.contains(table.id),
@@ -58,8 +60,8 @@ extension StateLeases {
             ))
     }
 
-    /// The leases by which these tables take their lenders' rows, and the leases of the lenders then. nil if an
-    /// operator would still read a lender after the `removed` ones have gone.
+    /// Returns the leases by which these tables take over their lenders' rows, and the reversed leases by which the
+    /// lenders then borrow. Returns nil if an operator would still read a lender once the `removed` operators are gone.
     func reversal(ofTables ids: Set<RelationID>, removing removed: Set<OperatorID>, besides leaving: [GraphNode])
         -> (leases: [RelationID: StateLease], reversed: [RelationID: StateLease])?
     {

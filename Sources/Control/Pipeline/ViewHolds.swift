@@ -2,6 +2,10 @@ internal import Actors
 package import Dataflow
 package import Log
 
+// Holds: the means by which readers of a view are kept at the last good epoch while a data quality rule (an
+// expectation) is violated. The file has the hold itself, its stored form, and the driver's logic that begins and ends
+// holds.
+
 /// Keeps bad rows from readers, after an expectation was violated or while dead letters hold a whole view (see
 /// ``FailureHolds``).
 ///
@@ -44,7 +48,7 @@ extension [ViewHold] {
     }
 }
 
-/// What the record of an epoch says about the epoch before it. A new generation goes on from there.
+/// The holds of the previous epoch, as an epoch's record stores them. A new generation continues with these holds.
 package struct RecordedHolds: Sendable, Codable, Hashable {
     /// The expectations that have been computed and checked at least once.
     var checked: Set<RelationID>
@@ -97,7 +101,7 @@ struct ViewHolds: Sendable {
         watched = all.isEmpty ? nil : Set(all.map(\.id))
     }
 
-    /// Whether the holds need an epoch, to be reviewed.
+    /// Whether an epoch must run so that the holds are reviewed.
     mutating func isDue(_ controlState: ControlState) -> Bool {
         read(controlState)
         return isOutdated
@@ -111,10 +115,10 @@ struct ViewHolds: Sendable {
             checked: checked, since: Dictionary(holds.map { ($0.cause, $0.since) }) { $1 })
     }
 
-    /// An epoch is committed. Returns the holds from now on.
+    /// Reviews the holds after an epoch was committed, and returns the holds that apply from now on.
     ///
     /// - Parameters:
-    ///   - last: the epoch before it. nil after the recovery, where the shards do not have that.
+    ///   - last: the previous epoch. It is nil after a recovery, because the shards do not have that epoch then.
     ///   - partial: views that have only a slice of their rows.
     mutating func review(
         _ stepReports: [StepReport], after last: EpochDriver.Committed?, _ dataflow: MainDataflow,

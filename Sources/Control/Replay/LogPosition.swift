@@ -3,6 +3,9 @@ package import Dataflow
 package import Log
 package import Synchronization
 
+// The ways to name the point in the log at which a query reads: an earlier epoch or time, or a pinned epoch. The rows
+// of all views follow from a prefix of the log, so such a point is enough to find or to recompute them.
+
 /// An earlier point that a client names.
 package enum AsOf: Hashable, Sendable {
     case epoch(Epoch)
@@ -61,7 +64,8 @@ package struct LogPosition: Hashable, Sendable {
         self.clock = clock
     }
 
-    /// Whether the rows are the same, if both log positions are parts for the same relations.
+    /// Whether both positions cover the same input, and so give the same rows. Both must have been limited to the
+    /// topics of the same relations.
     package func hasInput(of other: LogPosition) -> Bool { frontier == other.frontier && clock == other.clock }
 }
 
@@ -73,7 +77,7 @@ package final class PinnedEpoch: Sendable {
     }
 
     package let logPosition: LogPosition
-    /// What `now()` is in queries.
+    /// The value of `now()` in queries at this epoch.
     package let time: Int64
     package let lease = Lease()
 

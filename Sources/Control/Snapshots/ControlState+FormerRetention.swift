@@ -1,5 +1,8 @@
 internal import Dataflow
 
+// Finds the retention that is in force for a topic. A shortened retention must not delete records while its release can
+// still be rolled back.
+
 extension ControlState {
     /// Returns how long a topic's records are kept now, in microseconds, or nil if they are kept for ever.
     ///

@@ -106,7 +106,7 @@ extension ControlState {
         return (kept.count == widened.count ? fitting.last : fitting.first)?.epoch ?? epochs.last
     }
 
-    /// What to tell whoever needs a table's deleted records.
+    /// Returns the error message for a statement that needs a table's deleted records.
     package func cutReason(_ table: RelationID) -> String {
         let remedy =
             cutUpsertTables(among: [table]).isEmpty
@@ -171,7 +171,7 @@ extension DataflowSetup {
         }
         let preferred: [Epoch] = usable.map(\.epoch).filter { !avoid.contains($0) }
         let candidates: [Epoch] = preferred.isEmpty ? usable.map(\.epoch) : preferred
-        // The oldest snapshot leaves a lookup the most versions.
+        // The oldest snapshot gives a lookup join the most row versions.
         let epoch: Epoch? =
             nodes.lookedUpTables.isDisjoint(with: tables)
             ? controlState.bestSnapshot(among: candidates, for: tables) : candidates.first

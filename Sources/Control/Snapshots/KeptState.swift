@@ -49,7 +49,7 @@ extension ControlState {
         return found
     }
 
-    /// A view or sink that is suspended or being backfilled, of which nothing would be left without this snapshot.
+    /// Returns a view or sink that is suspended or being backfilled, and whose state only the snapshot of `epoch` has.
     package func suspendedRelation(onlyIn epoch: Epoch) -> Relation? {
         let idle = idle
         return catalog.ordered.first { relation in
@@ -134,7 +134,8 @@ extension SnapshotManifest {
 }
 
 extension DataflowSetup {
-    /// Lets the dataflow go on behind its baseline. Returns what its workers are to read.
+    /// Sets the dataflow up to continue after the snapshot that is its baseline. Returns the files and the state that
+    /// its workers must restore.
     ///
     /// - Parameter owners: per vnode, the number of the worker that has it now.
     /// - Throws: `sourceFailed` if the state cannot be put where the main dataflow will look for it.
