@@ -3,7 +3,7 @@ import Synchronization
 /// An append that the log makes only if it can add it to a commit of other records. The record of an epoch is offered
 /// in this way, so that it shares one commit with the records that the epoch covers.
 ///
-/// A log may ignore it. Whoever has offered it must call ``withdraw()`` to learn what has happened.
+/// A log may ignore an offer. The writer that has made the offer must call ``withdraw()`` to learn what has happened.
 package final class AppendOffer: Sendable {
     /// Makes the append. Its argument is what ``EventLog/ends(since:)`` will return after the commit. It runs within
     /// the transaction, so it must be quick. Returning nil ends the offer.
@@ -29,14 +29,14 @@ package final class AppendOffer: Sendable {
     private let isDue: @Sendable () -> Bool
     private let state = Mutex(State.open)
 
-    /// - Parameter isDue: while it is false, commits pass the offer over.
+    /// - Parameter isDue: while this returns false, commits leave the offer alone.
     package init(since mark: AppendCursor, isDue: @escaping @Sendable () -> Bool, make: @escaping Maker) {
         self.mark = mark
         self.isDue = isDue
         self.make = make
     }
 
-    /// Returns true if the log may make the append. It must then call ``finish(_:)``.
+    /// Returns true if the log may make the append. The log must then call ``finish(_:)``.
     func take() -> Bool {
         state.withLock { state in
             guard case .open = state, isDue() else { return false }
@@ -51,9 +51,9 @@ package final class AppendOffer: Sendable {
         }
     }
 
-    /// Ends the offer, and waits for a commit that has taken it. nil if nothing was appended.
+    /// Ends the offer. If a commit has taken it, this waits for that commit. Returns nil if nothing was appended.
     ///
-    /// - Throws: `indefinite` if that is unknown.
+    /// - Throws: `indefinite` if it is unknown whether the append was made.
     package func withdraw() async throws(LogError) -> Accepted? {
         let outcome: Outcome = await withCheckedContinuation { waiter in
             state.withLock { state in

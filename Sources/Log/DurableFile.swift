@@ -1,11 +1,14 @@
 import Glibc
 
+// The one way in which Dataprism writes a file that must survive a crash: under a temporary name, synced, and then
+// renamed. `DurableFile` takes these steps, and `FileFailure` reports the step that failed.
+
 /// Says which step of writing a ``DurableFile`` has failed, and why.
 package struct FileFailure: Sendable {
     package enum Step: Sendable { case open, write, sync, rename, openFolder, syncFolder }
 
     package let step: Step
-    /// The file under the name that it had before the step, or the folder.
+    /// The path that the file had before the step, or the path of the folder.
     package let path: String
     /// The value of `errno`.
     package let code: Int32

@@ -1,3 +1,7 @@
+// The interface of the event log, which stores all records that Dataprism takes in, and from which all views are
+// computed. This file has the protocols and the small values that they use. `EmbeddedLog` (SQLite) and `KafkaLog`
+// implement them.
+
 /// The immutable event log. As in Kafka, topics have partitions, and these have records. Writers are fenced and atomic.
 ///
 /// Every backend passes the same conformance suite. It guarantees:
@@ -14,7 +18,8 @@ package protocol EventLog: Sendable {
     /// The most bytes of a record. nil if every record that a table reads fits.
     var recordBytesMax: Int? { get }
 
-    /// Whether it keeps the order of a writer's appends across partitions only for those with a ``PartitionAppend/orderedAt``.
+    /// Whether the log keeps the order of a writer's appends across partitions only if they have a
+    /// ``PartitionAppend/orderedAt``.
     var needsOrderTimes: Bool { get }
     /// All topics, by name.
     func topics() async throws(LogError) -> [TopicDescription]
@@ -22,8 +27,9 @@ package protocol EventLog: Sendable {
     /// Returns a new writer. All older writers of `id` fail from now on with ``LogError/Code/fenced``.
     func openWriter(_ id: String) async throws(LogError) -> any LogWriter
 
-    /// Opens a writer for records that a fold judges. It does not fence other writers. If its process is stopped during
-    /// an append, readers are not held up. Each append goes to one partition, and its records are not atomic.
+    /// Opens a writer for topics such as the control log, whose readers decide which records count. This writer does
+    /// not fence others. If its process is stopped during an append, readers are not held up. Each append goes to one
+    /// partition, and its records are not atomic.
     func openAppender(_ id: String) async throws(LogError) -> any LogWriter
 
     /// Ends the open appends of writers that are gone, because they would hold up readers. This covers all writers
@@ -38,7 +44,7 @@ package protocol EventLog: Sendable {
     /// Offsets between two batches have no records. If the last batch is empty, there are no records below its offset.
     func read(_ partition: TopicPartition, from offset: Int64, bytesMax: Int) async throws(LogError) -> [RecordBatch]
 
-    /// What this process has just appended. nil if the log does not keep that.
+    /// The cache of the batches that this process has just appended, or nil if the log has no such cache.
     var recentBatches: RecentBatches? { get }
 
     /// The earliest offset and the end of each partition, as one consistent cut. The end is the offset of the next
@@ -49,7 +55,7 @@ package protocol EventLog: Sendable {
     /// mark. If the log cannot tell which these are, the ends are nil: ask for the bounds of all.
     func ends(since mark: AppendCursor) async throws(LogError) -> (ends: [TopicPartition: Int64]?, mark: AppendCursor)
 
-    /// Takes the ends that an epoch has, so that it need not ask for them again.
+    /// Tells the log the ends of an epoch, so that the log need not ask its store for them again.
     func note(ends: [TopicPartition: Int64])
 
     /// Makes sure that the partition's next bounds cover all appends that any process has finished. Otherwise they may
@@ -161,13 +167,14 @@ extension LogWriter {
     package func offer(_ offer: AppendOffer) {}
 }
 
+/// The records that one append adds to one partition.
 package struct PartitionAppend: Sendable {
     package var partition: TopicPartition
     package var records: RecordSet
     /// The partition's records below this offset, and below the new ones, are no longer needed. The log may delete them
     /// with this append.
     package var neededFrom: Int64
-    /// If it is there, it takes the place of ``records``, which are empty.
+    /// The records in compressed form. If this is set, ``records`` is empty.
     package private(set) var packed: PackedRecords?
     /// What the writer has already parsed of the records. It is not stored, and only ``RecentBatches`` passes it on.
     package var parsed: (any ParsedForm)?
@@ -191,6 +198,7 @@ package struct PartitionAppend: Sendable {
     }
 }
 
+/// Where and when the log has stored an append.
 package struct AppendResult: Sendable, Equatable, Codable {
     /// The offset of each append's first record.
     package var firstOffsets: [Int64]
@@ -243,13 +251,15 @@ package struct Idempotency: Sendable, Equatable {
     }
 }
 
+/// The answer that was stored with an append's idempotency key, for a client that repeats the append.
 package struct IdempotentAnswer: Sendable, Equatable {
     package var bodyHash: UInt64
     package var answer: [UInt8]
-    /// The clock says that it is older than a day.
+    /// Whether the answer is older than a day, according to the clock.
     var isOld = false
 
-    /// Whether its key is free for a request. An old key is, except for the same body: the clock may be wrong.
+    /// Whether a new request may reuse the key. An old key is free, except for the same body, because the clock may be
+    /// wrong.
     package func isFree(for bodyHash: UInt64) -> Bool { isOld && bodyHash != self.bodyHash }
 
     package init(bodyHash: UInt64, answer: [UInt8]) {
@@ -334,7 +344,7 @@ package struct PartitionBounds: Sendable, Equatable {
     }
 }
 
-/// A place in the order of all appends to a log. A new one names none.
+/// A mark in the order of all appends to a log, for ``EventLog/ends(since:)``. A newly created cursor marks nothing.
 package struct AppendCursor: Sendable {
     /// The embedded log's newest batches at that time, the newest first: row, topic, partition and first offset.
     var batches: [[Int64]] = []

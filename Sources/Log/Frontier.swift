@@ -5,7 +5,8 @@ import Binary
 /// Each offset is that of the next record, so a frontier covers the record at *o* if its offset is above *o*. Missing
 /// partitions are at 0. Virtual topics have partitions, too.
 ///
-/// Copies share what they have in common. So a change, and a comparison with an earlier copy, cost what has moved.
+/// Copies of a frontier share their unchanged storage. So the cost of a change, and of a comparison with an earlier
+/// copy, depends only on the offsets that have moved.
 package struct Frontier: Sendable, Hashable {
     /// Offsets by topic and partition. Neither level of the dictionary is ever empty.
     private typealias Group = [String: [Int: Int64]]
@@ -61,7 +62,7 @@ package struct Frontier: Sendable, Hashable {
         return moved
     }
 
-    /// Calls `body` with each offset above 0 that `other` does not have, and with that of `other`.
+    /// Calls `body` for each partition whose offset is above 0 here and differs in `other`, with both offsets.
     private func forEach(differingFrom other: Frontier, _ body: (TopicPartition, Int64, Int64) -> Void) {
         for (key, group) in groups {
             // Dictionaries that share their storage are found equal at once.
@@ -116,12 +117,12 @@ package struct Frontier: Sendable, Hashable {
     }
 }
 
-/// The text that spells a frontier out. Records and calls between nodes have it, at any length.
+/// A frontier's text form, which lists every offset. Records and calls between nodes use it, however long it is.
 extension Frontier: Codable {
     /// Printable ASCII without spaces or quotes. Equal frontiers have equal texts.
     package var token: String { Self.text(of: offsets) }
 
-    /// nil if the text is no frontier.
+    /// Parses a frontier's text. Returns nil if the text is not valid.
     package init?(token: String) {
         guard let offsets: [TopicPartition: Int64] = Self.offsets(in: token) else { return nil }
         self.init(offsets)

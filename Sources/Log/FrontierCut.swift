@@ -1,4 +1,5 @@
-/// Chooses a frontier that splits no atomic append, for logs whose append times never decrease.
+/// Chooses where an epoch may end. An epoch's frontier has one offset for each partition, and must not split an atomic
+/// append. This default implementation is for logs whose append times never decrease.
 ///
 /// All records of an atomic append share one append time. So for any *t*, "all records with an append time below *t*"
 /// is a cut that no append crosses. This takes the largest *t* that keeps every limited partition within its limit. If

@@ -1,4 +1,5 @@
-/// Why the log refused or failed.
+/// The error that all operations of an ``EventLog`` throw. Its code tells callers what happened, such as whether an
+/// append may have been stored.
 package struct LogError: Error, Equatable, CustomStringConvertible {
     package enum Code: String, Sendable, CaseIterable {
         case topicExists, topicUnknown, partitionUnknown, nameInvalid
@@ -8,7 +9,8 @@ package struct LogError: Error, Equatable, CustomStringConvertible {
         case fenced
         case recordTooLarge
         case idempotencyConflict
-        /// Another process has held the log's write lock for too long.
+        /// The log cannot answer now: another process holds its write lock, too many calls wait, or Kafka's brokers do
+        /// not answer in time.
         case busy
         case diskFull
         /// The storage failed, or the stored data is damaged.
@@ -20,7 +22,7 @@ package struct LogError: Error, Equatable, CustomStringConvertible {
     }
 
     package var code: Code
-    /// The attempt, the value and the limit.
+    /// The text for people, which names the attempt, and the value and the limit if there are any.
     package var message: String
 
     package init(_ code: Code, _ message: String) {

@@ -1,18 +1,22 @@
 import Binary
 internal import Glibc
 
-/// A log that is stored somewhere.
+// How a log is named and opened. `LogLocation` parses the setting `--log`, and opens the embedded log or the log in
+// Kafka. Both are a `StoredLog`, which adds the operations for administration to `EventLog`.
+
+/// An ``EventLog`` in lasting storage, with the operations that administer its topics and writers.
 package protocol StoredLog: EventLog {
     /// Identifies this log. A log that was deleted and created again has another identity.
     func identity() async throws(LogError) -> String
 
-    /// It stays the same while no process appends to the control log. In Kafka, `_dataprism.home` counts too.
+    /// A number that stays the same while no process appends to the control log. In Kafka, appends to `_dataprism.home`
+    /// change it too.
     var controlStamp: Int64 { get }
 
     /// The topics that this log has made for tables, by name. Those of other systems and other logs are left out.
     func tableTopics() async throws(LogError) -> [TopicDescription]
 
-    /// Why the log deletes no records of a table's topic. nil if it has made that topic.
+    /// Returns why the log must not delete records of a table's topic, or nil if the log has made that topic itself.
     func reasonToKeep(topic name: String) async throws(LogError) -> String?
 
     /// Refuses the topic of a new table if it may be another log's.
@@ -27,7 +31,8 @@ package protocol StoredLog: EventLog {
     /// From now on, the log treats a topic as if it had made it.
     func adopt(topic name: String) async throws(LogError)
 
-    /// What can cost records in its own topics, and in these, of which tables read so many partitions.
+    /// Returns warnings about settings that can lose records, in the log's own topics and in the given ones.
+    /// `partitions` says how many partitions of each topic the tables read.
     func dangers(to partitions: [String: Int]) async throws(LogError) -> [String]
 
     /// The name by which other programs know a topic. nil if only Dataprism can reach it.
@@ -36,7 +41,8 @@ package protocol StoredLog: EventLog {
     /// The bytes of a topic's records: as they are stored, or an estimate if the log cannot tell.
     func bytes(of topic: TopicDescription) async throws(LogError) -> Int64
 
-    /// Tells a topic from earlier and later ones of its name. nil if there is none.
+    /// Returns a text that tells a topic from earlier and later topics of the same name, or nil if there is no such
+    /// topic.
     func identity(ofTopic name: String) async throws(LogError) -> String?
 
     /// Deletes a topic and its idempotency keys, if it still has this identity. Call ``reclaimSpace()`` afterwards.
@@ -166,7 +172,7 @@ package enum LogLocation: Sendable, Hashable {
         }
     }
 
-    /// What whoever runs a node on it should know and mend.
+    /// A warning for the operator about the log's folder or the Kafka library, or nil.
     package var problem: String? {
         switch self {
         case .embedded(let directory): LogAccess.problem(directory)

@@ -18,7 +18,7 @@ package struct LogOutline: Sendable {
                 do throws(LogError) {
                     batches[partition] = try await log.last(Int(Int32.max), of: partition)
                 } catch  where error.code == .offsetOutOfRange {
-                    // Its first records were deleted meanwhile.
+                    // The partition's first records were deleted meanwhile, so the loop tries again.
                 }
             }
         }

@@ -1,4 +1,5 @@
-/// Compressed records, in the form that the embedded log stores. A large append waits like this until it is whole.
+/// A set of records in the compressed form that the embedded log stores. A large append keeps its parts in this form,
+/// in memory or elsewhere, until the whole append can be written.
 package struct PackedRecords: Sendable, Equatable, Codable {
     package typealias Load = @Sendable () throws(LogError) -> [UInt8]
 
@@ -21,19 +22,20 @@ package struct PackedRecords: Sendable, Equatable, Codable {
         (count, content) = (records.count, Content(Self.pack(records).withUnsafeBytes { Array($0) }))
     }
 
-    /// They wait outside memory. `keep` stores their bytes, and returns how to get them back.
+    /// Packs records that are to wait outside memory. `keep` stores their bytes, and returns a function that loads them
+    /// again.
     package init<Failure>(_ records: RecordSet, keep: ([UInt8]) throws(Failure) -> Load) throws(Failure) {
         let blob: [UInt8] = Self.pack(records)
         (count, content) = (records.count, Content(blob, load: try keep(blob)))
     }
 
-    /// How many bytes they take now.
+    /// The size of the compressed records.
     package var byteCount: Int { content.byteCount }
     var unpackedBytes: Int { content.unpackedBytes }
 
     func blob() throws(LogError) -> [UInt8] { try content.load() }
 
-    /// - Throws: `corrupt`, if they were damaged on their way from another node.
+    /// Decompresses the records, and throws `corrupt` if they were damaged on their way from another node.
     package func unpacked() throws(LogError) -> RecordSet {
         guard (0...BatchCodec.contentBytesMax).contains(count),
             let records: RecordSet = try blob().withUnsafeBytes({ BatchCodec.decode($0, Self.place(count)) })

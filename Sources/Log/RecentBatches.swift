@@ -1,6 +1,9 @@
 import Synchronization
 
-/// What a writer has already made of its records, for a reader in the same process.
+// A cache that hands freshly appended batches straight to the readers in the same process, so that they need not fetch
+// and decode them from the log.
+
+/// The result of a writer's parsing of its records, which a reader in the same process can reuse.
 package protocol ParsedForm: AnyObject, Sendable {
     var byteCount: Int { get }
 }
@@ -8,7 +11,7 @@ package protocol ParsedForm: AnyObject, Sendable {
 /// A cache of the batches that this process has just committed, which keeps each until a reader takes it. The reader
 /// then need not read, check and decompress what was in memory a moment ago.
 ///
-/// Only an erasure changes a committed batch, and it empties this on every node.
+/// Only an erasure changes a committed batch, and an erasure empties this cache on every node.
 package final class RecentBatches: Sendable {
     private static let bytesMax: Int = 64 << 20
     /// After this many microseconds, an append may drop a batch. Its reader is probably in another process.
@@ -47,7 +50,8 @@ package final class RecentBatches: Sendable {
 
         mutating func remove(_ start: Start) { bytes -= entries.removeValue(forKey: start)?.bytes ?? 0 }
 
-        /// Where the batch begins that has this offset. The earlier ones were read from the log, so they go.
+        /// Returns the first offset of the batch that contains `offset`. Earlier batches were read from the log, so
+        /// they are dropped unless a backfill still reads the partition.
         mutating func start(around offset: Int64, in partition: TopicPartition) -> Int64 {
             guard entries[Start(partition: partition, offset: offset)] == nil else { return offset }
             var found: Int64 = offset
@@ -71,7 +75,8 @@ package final class RecentBatches: Sendable {
     /// How many batches have ever been added.
     package var addedCount: Int { state.withLock { $0.addedCount } }
 
-    /// While it exists, a partition's batches stay for two readers: the main dataflow, and a backfill behind it.
+    /// While this object exists, a partition's batches stay for two readers: the main dataflow, and a backfill behind
+    /// it.
     package final class Follower: Sendable {
         private let batches: RecentBatches
         private let partition: TopicPartition
@@ -92,7 +97,8 @@ package final class RecentBatches: Sendable {
         }
     }
 
-    /// If the readers are behind, new batches are passed over: the older ones are needed first.
+    /// Adds a committed batch. If the cache is full, the new batch is left out, because readers need the older batches
+    /// first.
     func add(_ append: PartitionAppend, at place: BatchCodec.Location) {
         state.withLock { state in
             if abs(place.appendTime - state.sweptAt) > Self.ageMax / 2 {
@@ -113,7 +119,7 @@ package final class RecentBatches: Sendable {
         }
     }
 
-    /// Says that an offset right before one of its batches has no record.
+    /// Notes that `offset`, which lies right before a cached batch, has no record.
     func add(gapAt offset: Int64, of partition: TopicPartition) {
         state.withLock { state in
             guard let next: Entry = state.entries[Start(partition: partition, offset: offset + 1)] else { return }

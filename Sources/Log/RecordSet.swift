@@ -1,4 +1,5 @@
-/// Records in memory. Their keys and values are packed into one buffer.
+/// A list of records in memory, as they are appended to the log and read from it. Their keys and values are packed into
+/// one buffer.
 ///
 /// A record has an optional key and an optional value. Without a value, it is a tombstone.
 package struct RecordSet: Sendable, Equatable {
@@ -72,8 +73,8 @@ package struct RecordSet: Sendable, Equatable {
     /// The same records with these places, one for each.
     package func with(places: [Int32]) -> RecordSet { RecordSet(bytes: bytes, lengths: lengths, places: places) }
 
-    /// Divides the records into `count` sets, in order. `parts` has the set of each record. The sets keep the places
-    /// that the records have. Otherwise, with `first`, they get places that begin there.
+    /// Divides the records into `count` sets, in order. `parts` has the number of the set for each record. If the
+    /// records have places, the sets keep them. Otherwise they get places that begin at `first`, if that is given.
     package func split(by parts: [UInt16], into count: Int, placesFrom first: Int?) -> [RecordSet] {
         // Sorts the records' numbers by set: counts them, then places them.
         var ends: [Int] = Array(repeating: 0, count: count + 1)

@@ -1,4 +1,7 @@
-/// A numbered step of the whole cluster. It covers the records up to a frontier, for ever.
+// The types for the numbers of epochs, generations and terms. All three are 64-bit counters; `Serial` gives each its
+// own type, so that the compiler refuses a mix-up.
+
+/// A numbered step of the whole cluster. It covers the records up to a frontier, and that frontier never changes.
 package typealias Epoch = Serial<SerialKind.Epoch>
 /// A numbered assignment of vnodes to workers.
 package typealias Generation = Serial<SerialKind.Generation>
@@ -42,7 +45,7 @@ extension Serial: Codable, CustomStringConvertible {
         try container.encode(rawValue)
     }
 
-    /// nil if the text is no number.
+    /// Parses a number. Returns nil if the text is not one.
     package init?(parsing text: some StringProtocol) {
         guard let number: Int64 = Int64(text) else { return nil }
         rawValue = number

@@ -11,8 +11,8 @@ package enum WallClock {
         return Int64(time.tv_sec) * 1_000_000 + Int64(time.tv_nsec) / 1_000
     }
 
-    /// The same, but each reading is later than the last, unless the clock was set back by more than a minute. So append
-    /// times tell the order of appends to different topics.
+    /// Like ``microseconds``, but each reading is later than the last, unless the clock was set back by more than a
+    /// minute. So append times tell the order of appends to different topics.
     package static var steadyMicroseconds: Int64 {
         let now: Int64 = microseconds
         return last.withLock { last in

@@ -2,7 +2,8 @@ internal import CXXHash
 internal import CZstd
 import Synchronization
 
-/// A batch of records as a blob.
+/// Encodes a batch of records as one compressed blob with a checksum, and decodes it. The embedded log stores each
+/// batch in this form.
 ///
 /// Layout, little-endian: byte 0 is the format (1), and byte 1 the compression (0 none, 1 zstd). Bytes 2–9 are an XXH3
 /// hash (64 bits, seed 0). It covers everything after byte 10, and the batch's place: topic id, partition, first
@@ -10,9 +11,9 @@ import Synchronization
 /// two 4-byte lengths for each record (key and value, −1 for none), then the packed keys and values.
 ///
 /// Compressed content consists of one or more zstd frames. A writer makes one frame of the lengths and one of the rest,
-/// so that nothing is copied. If the records' places in their request are known, they follow in a frame that zstd
-/// skips. Each is stored as the distance from the one before, with 7 bits per byte. So releases that do not know these
-/// places can still read the batch.
+/// so that nothing is copied. If the records' *places* (their positions in the request that brought them) are known,
+/// they follow in a frame that zstd skips. So releases that do not know about places can still read the batch. Each
+/// place is stored as the distance from the previous one, with 7 bits per byte.
 enum BatchCodec {
     static let headerBytes = 14
     /// Larger contents are refused. A record of the largest size fits many times.
@@ -25,7 +26,7 @@ enum BatchCodec {
     private static let largeSettings: [(ZSTD_cParameter, Int32)] = [
         (ZSTD_c_compressionLevel, -2), (ZSTD_c_hashLog, 12), (ZSTD_c_minMatch, 7), (ZSTD_c_windowLog, 21),
     ]
-    /// Compressing less gains nothing.
+    /// Smaller contents are not compressed, because that would gain nothing.
     private static let compressedBytesMin: Int = 256
 
     /// Refuses a content that ``decode(_:_:)`` would refuse.
@@ -35,7 +36,7 @@ enum BatchCodec {
             .recordTooLarge, "\(partition): a batch of \(contentBytes) bytes; the limit is \(contentBytesMax)")
     }
 
-    /// The blob without its hash. The hash needs the first offset: see ``seal(_:_:)``.
+    /// Returns the blob without its hash. The hash needs the first offset, so ``seal(_:_:)`` adds it later.
     static func encode(_ records: RecordSet) -> [UInt8] {
         records.lengths.withUnsafeBytes { lengths in
             records.bytes.withUnsafeBytes { encode(lengths, $0, records.places) }
@@ -121,7 +122,7 @@ enum BatchCodec {
         blob.count >= headerBytes ? Int(blob.loadUnaligned(fromByteOffset: 10, as: UInt32.self)) : 0
     }
 
-    /// The records. nil if the blob is damaged.
+    /// Decodes the records. Returns nil if the blob is damaged.
     static func decode(_ blob: UnsafeRawBufferPointer, _ place: Location) -> RecordSet? {
         guard blob.count >= headerBytes, blob[0] == 1, blob[1] <= 1,
             blob.loadUnaligned(fromByteOffset: 2, as: UInt64.self) == hash(blob, place)
@@ -187,7 +188,7 @@ enum BatchCodec {
     /// The number that marks frames that zstd skips.
     private static let skippedMagic: UInt32 = 0x184D_2A50
 
-    /// Ascending places as a frame of their own. Empty if there are none.
+    /// Encodes ascending places as a skippable frame. The result is empty if there are no places.
     private static func frame(of places: [Int32]) -> [UInt8] {
         if places.isEmpty { return [] }
         var body: [UInt8] = []
@@ -206,7 +207,7 @@ enum BatchCodec {
         return head.withUnsafeBytes { Array($0) } + body
     }
 
-    /// The places after the content's frames. nil if there is something else.
+    /// Decodes the places that follow the content's frames. Returns nil if something else follows.
     private static func places(in stored: UnsafeRawBufferPointer) -> [Int32]? {
         var size = 0
         while size < stored.count,

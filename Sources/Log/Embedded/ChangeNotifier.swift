@@ -21,7 +21,7 @@ final class ChangeNotifier: Sendable {
         stopWrite = ends[1]
         guard file >= 0, inotify >= 0, piped == 0, inotify_add_watch(inotify, path, UInt32(IN_MODIFY)) >= 0 else {
             let reason = String(cString: strerror(errno))
-            // The thread would have closed this.
+            // The thread that would have closed these descriptors is never started.
             Glibc.close(inotify)
             Glibc.close(ends[0])
             throw LogError(.storage, "cannot watch \(path): \(reason)")
@@ -44,7 +44,8 @@ final class ChangeNotifier: Sendable {
     /// How often the file was seen to be touched.
     var signalCount: Int { signals.with { $0 } }
 
-    /// Call this after a commit. If no other process has the log open, a lone commit spares the way through the file.
+    /// Announces a commit. If no other process has the log open, and the previous commit was not just now, the watchers
+    /// are told directly and not through the file.
     func signal(isAlone: @autoclosure () -> Bool = false) {
         let now = ContinuousClock.now
         if now - lastCommit.withLock({ exchange(&$0, with: now) }) > Self.closeTime, isAlone() {
@@ -63,7 +64,8 @@ final class ChangeNotifier: Sendable {
         _ = write(stopWrite, &byte, 1)
     }
 
-    /// After so many commits that closely follow each other, those of a pause share one notice.
+    /// After this many commits in close succession, the watching thread pauses, and all commits during the pause share
+    /// one notice.
     private static let (closeCommitsMin, pauseMilliseconds): (Int, Int32) = (16, 4)
     private static let closeTime: Duration = .microseconds(700)
 
@@ -87,7 +89,7 @@ final class ChangeNotifier: Sendable {
     }
 }
 
-/// Everyone who wants to know about appends.
+/// The listeners in this process that want to know about appends. Each has its own stream.
 final class Watchers: Sendable {
     private struct State {
         var continuations: [Int: AsyncStream<Void>.Continuation] = [:]

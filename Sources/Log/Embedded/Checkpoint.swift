@@ -1,4 +1,5 @@
-/// Copies SQLite's write-ahead log into the database, and lets it start over.
+/// Copies SQLite's write-ahead log into the database, and lets the write-ahead log start over, so that it does not grow
+/// for ever. The embedded log does this itself because of a fault in SQLite.
 ///
 /// Before SQLite 3.51.3, a checkpoint can lose committed rows. This happens if it begins while a commit resets a
 /// write-ahead log that was completely copied: it then believes that the new log's pages were copied, too
@@ -9,15 +10,16 @@
 /// - A process that makes the log start over holds the lock to commit.
 /// - No connection copies by itself.
 struct Checkpoint {
-    /// How long to wait for readers of older states before the log starts over. If they take longer, it is tried again
-    /// later.
+    /// How long to wait for readers of older states before the write-ahead log starts over. If they take longer, the
+    /// start-over is tried again later.
     private static let readersMilliseconds = 20
 
     let connection: SQLiteConnection
     let locks: LogLocks
     let options: EmbeddedLogOptions
 
-    /// Copies what is there, while commits continue. Returns false if another checkpoint is running.
+    /// Copies the write-ahead log as far as it goes, while commits continue. Returns false if another checkpoint is
+    /// running, or if the write lock is not free in time.
     func copy() throws(LogError) -> Bool {
         guard options.areCheckpointsGuarded else {
             try connection.run("PRAGMA wal_checkpoint(PASSIVE)")
@@ -58,9 +60,10 @@ struct Checkpoint {
     }
 }
 
-/// The number of the newest commit. It is a row that every commit changes. `LogLocks.syncedCommit` holds the last known
-/// number, so missing commits are noticed, whatever the cause. The row is next to the partitions' ends, which nearly
-/// every commit writes anyway. No topic has the id 0, and builds that do not know the row leave it alone.
+/// The statements for the number of the newest commit, which is a row that every commit changes.
+/// `LogLocks.syncedCommit` holds the last known number, so missing commits are noticed, whatever the cause. The row is
+/// next to the partitions' ends, which nearly every commit writes anyway. It has the topic id 0, which no topic has, so
+/// builds that do not know the row leave it alone.
 enum CommitNumber {
     static let next = "UPDATE partitions SET next = next + 1 WHERE topic = 0 AND partition = 0"
     static let make = "INSERT OR IGNORE INTO partitions VALUES (0, 0, 0, 0, 0)"

@@ -10,11 +10,11 @@ import Synchronization
 /// rest be copied between two transactions.
 final class Committer: Sendable {
     struct Job: Sendable {
-        /// The payload bytes. They limit the transaction.
+        /// The bytes of the payload, which count towards the limit of a transaction.
         var bytes: Int
-        /// Whether it appends users' records. They get none of the disk's reserve.
+        /// Whether the job appends users' records, which may not use up the disk's reserve.
         var isForUsers: Bool
-        /// Whether it appends to the control log.
+        /// Whether the job appends to the control log.
         var isForControl: Bool = false
         var work: @Sendable (SQLiteConnection) throws(LogError) -> Void
         var finish: @Sendable (LogError?) -> Void
@@ -22,7 +22,7 @@ final class Committer: Sendable {
 
     typealias Offered = Mutexed<(offer: AppendOffer, job: Job)?>
 
-    /// The job that comes last in the next transaction with users' records.
+    /// The job of an ``AppendOffer``. It runs last in the next transaction that has users' records.
     let offered = Offered(nil)
     private let thread: LogThread<Job>
     private let checkpointer: LogThread<@Sendable (Checkpoint) -> Void>
@@ -56,7 +56,7 @@ final class Committer: Sendable {
                         do throws(LogError) {
                             _ = try checkpoint.copy()
                         } catch {
-                            // The log is complete without a copy, and the next copy is due soon.
+                            // The error is ignored: the log is complete without a copy, and the next copy is due soon.
                             return
                         }
                     }
@@ -194,14 +194,14 @@ private final class GroupCommit {
             } catch {
                 for job in group { job.finish(error) }
                 guard error.code == .busy else { continue }
-                // They have waited just as long for the same lock.
+                // The remaining jobs have waited just as long for the same lock, so they fail too.
                 for job in rest { job.finish(error) }
                 return
             }
         }
     }
 
-    /// Runs one transaction and reports the results to its jobs. If it throws, they have no result yet.
+    /// Runs one transaction and reports the results to its jobs. If this throws, the jobs have no result yet.
     private func commit(_ group: ArraySlice<Committer.Job>, _ committed: (Int) -> Void) throws(LogError) {
         var outcomes: [LogError?] = []
         var hasWritten = false

@@ -18,7 +18,8 @@ final class DiskReserve: Sendable {
     private let directory: String
     private let descriptor: Int32
     private let locks: LogLocks
-    /// Holds the lock `lending`. ``locks`` would not see a lock of its own.
+    /// A second handle on the locks, which holds the lock `lending`. ``locks`` could not see a lock that it held
+    /// itself.
     private let lender: LogLocks
     /// When the reserve was last seen to be whole.
     private let wholeAt = Mutex<ContinuousClock.Instant?>(nil)
@@ -29,7 +30,7 @@ final class DiskReserve: Sendable {
         locks = try LogLocks(path: directory + "/locks", takesWriteLock: false)
         lender = try LogLocks(path: directory + "/locks", takesWriteLock: false)
         descriptor = open(directory + "/reserve", O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0o600)
-        // If not even its name fits on the disk, the log goes on without a reserve.
+        // If the disk has no room even for the empty file, the log goes on without a reserve.
         guard descriptor >= 0 || errno == ENOSPC || errno == EDQUOT else {
             throw LogError(.storage, "cannot open \(directory)/reserve: \(String(cString: strerror(errno)))")
         }
@@ -63,7 +64,8 @@ final class DiskReserve: Sendable {
         )
     }
 
-    /// Gives the disk room for a write of this size, which it has refused. Returns false if there is none to give.
+    /// Releases part of the reserve for a write of this size, which the disk has refused. Returns false if there is
+    /// nothing to release.
     func draw(_ bytes: Int, isForUsers: Bool, _ connection: SQLiteConnection) -> Bool {
         let pages: Pages
         do throws(LogError) { pages = try Pages(connection) } catch { return !isForUsers && release(Self.margin) }
@@ -74,8 +76,8 @@ final class DiskReserve: Sendable {
         return pages.unused >= bytes + Self.margin && held - needed >= floor && release(needed)
     }
 
-    /// See ``EventLog/lendRoom(toSnapshotsIn:)``.
-    /// Returns whether the snapshot may still lack room.
+    /// Lends part of the reserve to a snapshot; see ``EventLog/lendRoom(toSnapshotsIn:)``. Returns whether the snapshot
+    /// may still lack room.
     func lend(toSnapshotsIn folder: String) -> Bool {
         var (own, other, existing) = (stat(), stat(), folder)
         // The first snapshot makes its folder.
@@ -86,19 +88,19 @@ final class DiskReserve: Sendable {
         let bytes = isShared ? LogAccess.names(folder).reduce(0) { $0 + Self.size(of: "\(folder)/\($1)") } : 0
         locks.snapshotBytes = bytes
         guard isShared, let disk else { return false }
-        // Only what is needed, because the program that has filled the disk may take it.
+        // Only the needed bytes are released, because the program that has filled the disk may take them.
         let needed = bytes + Self.margin - disk.free
         let lease = min(needed, lendable(of: disk.size))
         if lease > 0, lender.tryLock(.lending, shared: true), release(lease) { lent.add(lease, ordering: .relaxed) }
         return needed > max(lease, 0)
     }
 
-    /// What starts and snapshots may take. The rest is for the log's own writes.
+    /// How many bytes starts and snapshots may take from the reserve. The rest is for the log's own writes.
     private func lendable(of diskBytes: Int) -> Int {
         held - Self.floor(min(Self.bytesRange.lowerBound, diskBytes / 8))
     }
 
-    /// Takes back what the snapshot has left of its lease.
+    /// Takes back as much of the lent room as the snapshot has left free.
     func endLending() {
         lender.unlock(.lending)
         resize(to: held + lent.exchange(0, ordering: .relaxed), spare: disk?.free ?? 0)
@@ -129,7 +131,7 @@ final class DiskReserve: Sendable {
         let held = held
         if held > 2 * wanted { _ = release(held - wanted) }
         guard held < wanted, spare > 0, locks.isFree(.lending) else { return }
-        // A quota may refuse it. The file's size then says what it has got.
+        // A quota may refuse the allocation. The file's size then shows how much the reserve has got.
         posix_fallocate(descriptor, held, min(wanted - held, spare))
     }
 
@@ -142,7 +144,7 @@ final class DiskReserve: Sendable {
 
     private var held: Int { LogAccess.size(ofFile: descriptor) ?? 0 }
 
-    /// nil if the file system does not tell.
+    /// The disk's free and total bytes, or nil if the file system does not report them.
     private var disk: (free: Int, size: Int)? {
         var space = statvfs()
         guard fstatvfs(descriptor, &space) == 0, space.f_blocks > 0 else { return nil }

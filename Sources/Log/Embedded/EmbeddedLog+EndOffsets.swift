@@ -1,10 +1,12 @@
 import Threads
 import Synchronization
 
-/// Finds the partitions that have got records, at the cost of the new batches.
+/// Finds the partitions that have got new records since a mark, so that the driver need not ask every partition for its
+/// end before each epoch. The cost depends only on the number of new batches. This file also carries out an
+/// ``AppendOffer``, which needs those ends.
 ///
-/// SQLite gives a new row an id above all that exist. So as long as a batch exists, all later ones have higher ids. A mark
-/// names several batches, because some of Dataprism's own records are deleted by the next append.
+/// SQLite gives a new row an id above all that exist. So as long as a batch exists, all later batches have higher ids.
+/// A mark names several batches, because some of Dataprism's own records are deleted by the next append.
 extension EmbeddedLog {
     private static let newestBatches: String =
         "SELECT id, topic, partition, first FROM batches ORDER BY id DESC LIMIT 8"

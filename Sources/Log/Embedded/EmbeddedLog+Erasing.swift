@@ -1,7 +1,8 @@
-/// Overwrites the records that an erasure names. This is the one exception to the rule that records never change.
+/// Overwrites the records that an erasure names (the removal of data for good, such as a person's), and wipes their old
+/// bytes from the files. This is the one exception to the rule that records never change.
 extension EmbeddedLog {
-    /// Replaces the records of a stored batch by as many others. The former ones may stay in free pages and in the
-    /// write-ahead log until ``scrub()``. Nothing happens if the batch was deleted meanwhile.
+    /// Replaces the records of a stored batch by the same number of other records. The former records may stay in free
+    /// pages and in the write-ahead log until ``scrub()``. Nothing happens if the batch was deleted meanwhile.
     package func overwrite(_ batch: RecordBatch, of partition: TopicPartition) async throws(LogError) {
         try BatchCodec.check(batch.records.bytes.count + batch.records.count * 8, partition)
         let blob: [UInt8] = BatchCodec.encode(batch.records)
@@ -31,7 +32,8 @@ extension EmbeddedLog {
         guard isEmptied else { throw LogError(.busy, "a reader keeps the write-ahead log from being emptied") }
     }
 
-    /// No topic has this id. So a start deletes the batches that a crash has left under it.
+    /// The topic id of the batches of zeros. No topic has this id, so a start deletes any such batches that a crash has
+    /// left.
     private static let fillerTopic: Int64 = -1
     private static let fillerBytes: Int64 = 256 << 10
 
@@ -53,10 +55,12 @@ extension EmbeddedLog {
 }
 
 extension Checkpoint {
-    /// Appends wait while a log is written anew. Up to this size, that takes well below a second.
+    /// The largest log that is rewritten to scrub it. Appends wait meanwhile, but up to this size that takes well below
+    /// a second.
     static let rewrittenBytesMax: Int64 = 32 << 20
 
-    /// Writes a log with few records anew, so that it has nothing else. Returns false if it has not.
+    /// Rewrites the database with VACUUM, so that it holds nothing but its live records. Returns false if the log is
+    /// too large or busy, or if the disk is full.
     func rewrite(bytesMax: Int64 = Checkpoint.rewrittenBytesMax) throws(LogError) -> Bool {
         let pages: Int64 = try connection.number("PRAGMA page_count") - connection.number("PRAGMA freelist_count")
         guard pages * Int64(connection.pageBytes) <= bytesMax, locks.takeWriteLock(atMost: options.busyMilliseconds)

@@ -1,10 +1,12 @@
 import Glibc
 
-/// Turns a log of format 2, which may have a ``RawBatch``, back into format 1.
+/// Upgrades a log that release 0.5.0 wrote in format 2 back to format 1 when it is opened. Format 2 kept large batches
+/// uncompressed in separate files (``RawBatch``). *Folding* compresses each such file into its row of the database.
 extension EmbeddedLog {
     static let rawVersion: Int64 = 2
 
-    /// After a crash, the next start goes on with the files that are left. A damaged file stays until its loss is accepted.
+    /// Folds all raw batches. After a crash, the next start goes on with the files that are left. A damaged file stays
+    /// until its loss is accepted.
     static func foldRawBatches(_ connection: SQLiteConnection, _ locks: LogLocks, _ options: EmbeddedLogOptions)
         throws(LogError)
     {
@@ -19,7 +21,7 @@ extension EmbeddedLog {
         for name in try RawBatch.names(beside: connection.path) {
             var isDamaged = false
             try withWriteLock(connection, locks, options) { () throws(LogError) in
-                // Without a row, this commit makes sure that none comes back whose sync has failed.
+                // If the file has no row, this commit makes sure that a row whose sync has failed cannot come back.
                 try connection.run(CommitNumber.next)
                 guard let batch: RawBatch = try .owner(of: name, connection) else { return }
                 guard let blob = try batch.folded(beside: connection.path) else { return isDamaged = true }

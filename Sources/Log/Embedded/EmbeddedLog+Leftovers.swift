@@ -1,4 +1,5 @@
-/// Finds and deletes what nobody needs any more, and lets the file shrink.
+/// The embedded log's part of cleaning up: it lists and deletes the topics and writers that nobody needs any more, and
+/// gives their space back to the file system.
 extension EmbeddedLog {
     package func tableTopics() async throws(LogError) -> [TopicDescription] {
         try await topics().filter { !$0.name.hasPrefix(LogCopy.ownPrefix) }
@@ -30,7 +31,7 @@ extension EmbeddedLog {
         let (orphans, shrinks): ([Int64], Bool) = try await query { connection throws(LogError) in
             (try Schema.orphans(connection), try connection.number("PRAGMA auto_vacuum") != 0)
         }
-        // Lower ids are an erasure's.
+        // Ids below 1 belong to the filler batches of an erasure, which deletes them itself.
         for topic in orphans where topic > 0 {
             while try await write({ connection throws(LogError) in try Schema.deleteSome(topic, connection) }) {
                 // SQLite searches its list of free pages for each one that it moves. So that list must stay short.
@@ -58,7 +59,7 @@ extension EmbeddedLog {
     /// How many pages are moved in one transaction.
     private static let pagesAtOnce: Int64 = 512
 
-    /// Moves the last pages into free ones.
+    /// Shrinks the database by moving its last pages into free ones, until at most `left` pages are free.
     private func cutFreePages(leaving left: Int64) async throws(LogError) {
         while try await write({ connection throws(LogError) -> Bool in
             let free: Int64 = try connection.number("PRAGMA freelist_count")
@@ -70,7 +71,8 @@ extension EmbeddedLog {
         }) {}
     }
 
-    /// The file gets its new size when the whole write-ahead log is copied. If a reader prevents that, a later copy does it.
+    /// Lets the file take its new size, which happens when the whole write-ahead log is copied. If a reader prevents
+    /// that, a later checkpoint does it.
     private func cutFile() async throws(LogError) {
         for _ in 0..<3 {
             let isCut: Bool = try await committer.onCheckpointer { checkpoint throws(LogError) in
@@ -108,12 +110,13 @@ extension SQLiteConnection {
     /// Lets a database give free pages back. It takes effect before the first table is made, or with a VACUUM.
     static let shrinking: String = "auto_vacuum = INCREMENTAL"
 
-    /// The setting writes to a database that has it already. Only a new one may be written outside the lock.
+    /// Turns shrinking on for a new database. The setting would also write to an existing database, and only a new one
+    /// may be written without the write lock.
     func shrinkIfNew() throws(LogError) {
         if try number("PRAGMA page_count") == 0 { try execute("PRAGMA \(Self.shrinking)") }
     }
 
-    /// The one value of a statement. NULL is 0.
+    /// Runs a statement that has a single value, and returns that value. NULL counts as 0.
     func number(_ sql: String, _ values: [SQLiteValue] = []) throws(LogError) -> Int64 {
         var number: Int64 = 0
         try run(sql, values) { row throws(LogError) in number = row.integer(0) }

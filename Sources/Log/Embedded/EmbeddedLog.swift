@@ -228,7 +228,7 @@ package final class EmbeddedLog: EventLog {
         locks.writeAheadBytes = max(locks.writeAheadBytes, connection.writeAheadBytes)
     }
 
-    /// Moves a file aside. It replaces a file that was kept before.
+    /// Copies a file aside, and replaces any earlier copy.
     private static func keep(_ path: String, as kept: String) throws(LogError) {
         let source = open(path, O_RDONLY | O_CLOEXEC)
         let target = open(kept, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW, 0o600)

@@ -1,4 +1,5 @@
-/// The options of an embedded log.
+/// The tuning of an ``EmbeddedLog``: syncing, time limits, threads, and the sizes at which SQLite's write-ahead log is
+/// copied. The defaults suit a node.
 package struct EmbeddedLogOptions: Sendable {
     package enum Synchronous: String, Sendable {
         /// Every commit is synced before it is acknowledged.
@@ -23,7 +24,8 @@ package struct EmbeddedLogOptions: Sendable {
     package var checkpointBytes = 16 << 20
     /// The write-ahead log must start over before a commit that would make it larger than this.
     package var writeAheadBytes = 40 << 20
-    /// The size to which its file shrinks then. Writing and syncing cost more while a file grows.
+    /// The size to which the write-ahead log's file shrinks when it starts over. Writing and syncing cost more while a
+    /// file grows.
     var keptBytes: Int = 42 << 20
     /// Whether checkpoints avoid SQLite's fault (see ``Checkpoint``). False is only for proving that tests notice.
     /// Never use it for data.

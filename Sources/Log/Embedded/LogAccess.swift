@@ -22,7 +22,7 @@ package enum LogAccess {
         if own.count == names.count { restrict(directory, S_IFDIR, 0o700) }
     }
 
-    /// Reports that other users may enter the folder, and what to do. nil if they may not.
+    /// Returns a warning, with the remedy, if other users may enter the folder. Otherwise it returns nil.
     package static func problem(_ directory: String) -> String? {
         var status = stat()
         guard stat(directory, &status) == 0, status.st_mode & forOthers != 0 else { return nil }

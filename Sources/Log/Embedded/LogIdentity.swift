@@ -1,6 +1,9 @@
 import Binary
 import Glibc
 
+// Tells embedded logs apart. The *identity* is a random number that a log shares with its copies and backups, so that a
+// node notices when it is given another log. `original(in:)` tells a log's own file from a copy of that file.
+
 extension EmbeddedLog {
     /// A random number that identifies this log. It is created when it is first needed. Copies and backups keep it.
     package func identity() async throws(LogError) -> String {
@@ -22,8 +25,8 @@ extension EmbeddedLog {
         Hex.padded(id, digits: 8)
     }
 
-    /// Tells the log in a directory from its copies: the number of its file, and when that was made. A move within a
-    /// file system keeps it, and so does a clone of the whole disk.
+    /// Returns a text that tells the log in a directory from its copies: the inode number of its file, and the file's
+    /// creation time. A move within a file system keeps both, and so does a clone of the whole disk.
     package static func original(in directory: String) -> String {
         var status = stat()
         stat(directory + "/log.sqlite", &status)
@@ -47,7 +50,8 @@ extension EmbeddedLog {
         return try !LogLocks(path: directory + "/locks").tryLock(.open)
     }
 
-    /// 0 if the log has no identity yet. It is stored in the database's header, where earlier builds leave it alone.
+    /// Reads the identity, which is 0 if the log has none yet. It is stored in the database's header, where earlier
+    /// builds leave it alone.
     static func identity(_ connection: SQLiteConnection) throws(LogError) -> Int64 {
         var id: Int64 = 0
         try connection.run("PRAGMA application_id") { row throws(LogError) in id = row.integer(0) }

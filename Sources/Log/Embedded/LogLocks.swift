@@ -2,8 +2,8 @@ internal import CFutex
 import Glibc
 import Synchronization
 
-/// The file `locks` in a log's directory. It says whose turn it is to commit, who copies the write-ahead log, and how
-/// many commits were synced.
+/// Coordinates the processes that share an embedded log, through the file `locks` in its directory. The file says whose
+/// turn it is to commit, who copies the write-ahead log, and how many commits were synced.
 ///
 /// SQLite's write lock is no queue: a process that commits without a pause keeps the others out for seconds. So commits
 /// take turns in the order in which they asked. The locks are the kernel's. They cover single bytes of the file and end
@@ -100,14 +100,16 @@ final class LogLocks: @unchecked Sendable {
         set { word(0).pointee.store(Self.seal(newValue), ordering: .sequentiallyConsistent) }
     }
 
-    /// No later commit has appended to the control log. Earlier releases do not say, so all their commits count.
+    /// A commit's number after which no commit has appended to the control log. Earlier releases do not note such
+    /// appends, so all their commits count as appends to it.
     var controlCommit: Int64 {
         let synced = syncedCommit
         guard word(48).pointee.load(ordering: .sequentiallyConsistent) >= synced else { return synced }
         return Int64(truncatingIfNeeded: word(56).pointee.load(ordering: .sequentiallyConsistent))
     }
 
-    /// Call it in the commit's turn, after the sync. Word 48 has the last commit that was noted so.
+    /// Notes a commit. Call this after the sync, while the write lock is still held. The word at byte 48 has the last
+    /// commit that was noted in this way.
     func noteCommit(_ number: Int64, isForControl: Bool) {
         if isForControl || word(48).pointee.load(ordering: .sequentiallyConsistent) != number - 1 {
             word(56).pointee.store(UInt64(number), ordering: .sequentiallyConsistent)

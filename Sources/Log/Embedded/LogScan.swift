@@ -1,9 +1,10 @@
 import Glibc
 
-/// Reads a whole log in short steps while other processes use it. One long step would keep the write-ahead log from
-/// starting over.
+/// Reads a whole embedded log for a backup, a check or a repair, while other processes use the log. It reads in short
+/// steps, because one long read would keep SQLite's write-ahead log from starting over.
 ///
-/// It sees the log as it was when the scan began: records never change, and new ones come after its ends.
+/// The scan sees the log as it was when the scan began: records never change, and new records come after the ends that
+/// the scan has noted.
 final class LogScan {
     struct Partition {
         var topic: Int64
@@ -113,7 +114,8 @@ final class LogScan {
         return isFull
     }
 
-    /// Of the columns `first, count, append_time, content`. A raw batch comes as it will be once it is folded.
+    /// Makes a batch of a row with the columns `first, count, append_time, content`. A ``RawBatch`` is returned in its
+    /// compressed form.
     func batch(_ row: borrowing SQLiteRow, topic: Int64, partition: Int64) throws(LogError) -> Batch {
         let place = BatchCodec.Location(
             topic: topic, partition: partition, firstOffset: row.integer(0), count: row.integer(1),

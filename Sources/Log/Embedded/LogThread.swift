@@ -16,7 +16,8 @@ final class LogThread<Job: Sendable>: Sendable {
         let queue = JobQueue<Job>(jobsMax: jobsMax)
         self.queue = queue
         SystemThread.start(name) {
-            // Otherwise the kernel would clear new pages for each large batch.
+            // The thread's heap keeps some free memory. Otherwise the kernel would clear new pages for each large
+            // batch.
             let reserve = memory_reserve(reservedBytes)
             defer { free(reserve) }
             while let jobs = queue.take() { loop(jobs) }

@@ -1,7 +1,8 @@
 internal import CXXHash
 import Glibc
 
-/// A large batch that release 0.5.0 left uncompressed, in a file of its own. Opening the log folds it into its row.
+/// A large batch that release 0.5.0 left uncompressed, in a file of its own. This type only reads such batches, so that
+/// opening the log can *fold* each one: compress it into its row of the database.
 ///
 /// Its row has a stub in place of the blob: the header of ``BatchCodec`` with the compression 2, the file's XXH3 hash in
 /// 8 bytes, and the number of places in 4. The file has the uncompressed content, the places in 4 bytes each, and zeros
@@ -13,7 +14,7 @@ struct RawBatch {
     let stub: [UInt8]
     let place: BatchCodec.Location
 
-    /// nil if the blob is no stub, or a damaged one.
+    /// Reads a row's stub. Returns nil if the blob is not a stub, or is damaged.
     init?(_ blob: UnsafeRawBufferPointer, _ place: BatchCodec.Location) {
         guard blob.count == Self.stubBytes, blob[0] == 1, blob[1] == 2,
             blob.loadUnaligned(fromByteOffset: 2, as: UInt64.self) == BatchCodec.hash(blob, place)
@@ -29,7 +30,8 @@ struct RawBatch {
     private var contentBytes: Int { Int(number(at: 10) as UInt32) }
     var bytes: Int { contentBytes + 4 * Int(number(at: 22) as UInt32) }
 
-    /// With the stub's hash, a batch never gets the name of one that was rolled back.
+    /// The name of the batch's file. It includes the stub's hash, so a batch never gets the name of a batch that was
+    /// rolled back.
     var name: String { "\(place.topic)-\(place.partition)-\(place.firstOffset)-\((number(at: 2) as UInt64) >> 1)" }
 
     /// The blob that takes the stub's place. nil if the file is missing or damaged.

@@ -2,7 +2,8 @@ internal import CSQLite
 internal import CSQLiteWrites
 import Glibc
 
-/// One SQLite connection with its prepared statements. It belongs to one thread.
+/// A thin wrapper around one connection of SQLite's C library, for the embedded log. It caches prepared statements, and
+/// turns SQLite's errors into ``LogError``s. A connection belongs to one thread.
 final class SQLiteConnection {
     /// The path of the database.
     let path: String
@@ -11,7 +12,8 @@ final class SQLiteConnection {
     private let pages: UnsafeMutablePointer<Int32>
     private(set) lazy var pageBytes = readPageBytes()
 
-    /// There are few statements, and hashing a long one takes as long as running it.
+    /// A statement's text as a key of the cache. Only its length is hashed, because there are few statements, and
+    /// hashing a long one takes as long as running it.
     private struct Text: Hashable {
         let sql: String
 
@@ -170,8 +172,8 @@ final class SQLiteConnection {
     /// SQLITE_IOERR_FSYNC.
     private static let syncFailed = SQLITE_IOERR | 4 << 8
 
-    /// SQLite does not keep the system error of a failed commit, but this thread's own is still there. After a failed
-    /// sync, it is unknown what is stored.
+    /// Whether an I/O error means a full disk. SQLite does not keep the system error of a failed commit, but this
+    /// thread's `errno` still has it. A failed sync never counts, because it is then unknown what is stored.
     private func isFull(_ code: Int32, _ system: Int32) -> Bool {
         code != Self.syncFailed && [system, sqlite3_system_errno(handle)].contains { $0 == ENOSPC || $0 == EDQUOT }
     }

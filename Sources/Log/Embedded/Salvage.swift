@@ -1,4 +1,4 @@
-/// Makes a damaged log readable from beginning to end, for a person who accepts the loss.
+/// Makes a damaged embedded log readable from beginning to end, for `dataprism log accept-loss`.
 ///
 /// Empty records replace those that cannot be read, so that all others keep their offsets. Tables show them as dead
 /// letters. Dataprism's own records cannot be left out. If they are damaged, only a backup helps.
@@ -8,7 +8,7 @@ struct Salvage {
     /// Runs one transaction.
     let transaction: (() throws(LogError) -> Void) throws(LogError) -> Void
 
-    /// The most records that may be lost in one chunk. If there are more, the partition's own row is damaged.
+    /// The most records that may be lost in one gap. If there are more, the partition's own row is damaged.
     private static let lostMax: Int64 = 100_000_000
     private static let batchMax: Int64 = 100_000
 
@@ -33,7 +33,7 @@ struct Salvage {
         do throws(LogError) {
             if try damages().isEmpty, try isSound() { return [] }
         } catch  where error.code == .corrupt {
-            // Without its index, the table may still find rows that cannot be searched for.
+            // The index may be damaged, while the table still has the rows. So the index is rebuilt below.
         }
         do throws(LogError) {
             try transaction { () throws(LogError) in try connection.run("REINDEX batches") }

@@ -1,4 +1,5 @@
-/// The tables of the embedded log, and the statements for them. Call all functions within a transaction.
+/// The SQLite tables of the embedded log, and the SQL that reads and changes them. ``EmbeddedLog`` calls these
+/// functions on its threads. Call all of them within a transaction.
 enum Schema {
     static let statements = [
         """
@@ -81,13 +82,14 @@ enum Schema {
         }
     }
 
-    /// Leaves its batches and answers to ``deleteSome(_:_:)``.
+    /// Removes a topic and its partitions. Its batches and answers are left to ``deleteSome(_:_:)``.
     static func remove(_ topic: Int64, _ connection: SQLiteConnection) throws(LogError) {
         try connection.run("DELETE FROM partitions WHERE topic = ?", [.integer(topic)])
         try connection.run("DELETE FROM topics WHERE id = ?", [.integer(topic)])
     }
 
-    /// The row of `writers` with the highest epoch of all that were forgotten. New writers begin above it.
+    /// The id of the row in `writers` that holds the highest epoch of all forgotten writers. New writers begin above
+    /// that epoch.
     static let forgotten: String = ""
 
     static func epoch(of writer: String, _ connection: SQLiteConnection) throws(LogError) -> Int64? {
@@ -160,7 +162,8 @@ enum Schema {
             let isWanted: (Int) -> Bool = { [bytes, isFirst = batches.isEmpty] in isFirst || bytes + $0 <= bytesMax }
             var found: RecordSet? = recent.peek(partition, at: place)
             if let found, !isWanted(found.bytes.count + 8 * found.count) { return false }
-            // Who asks for one byte wants only the batch's time. Its reader is still to come.
+            // A caller that asks for one byte wants only the batch's time. The batch then stays cached for its real
+            // reader.
             if bytesMax > 1 { recent.remove(partition, at: place.firstOffset) }
             if found == nil { found = try stored(row.integer(3), place, of: partition, if: isWanted, connection) }
             guard let records: RecordSet = found else { return false }
@@ -173,7 +176,7 @@ enum Schema {
         return batches
     }
 
-    /// The records of a row. nil if a content of its size is not wanted.
+    /// Decodes the records of a row. Returns nil if `isWanted` refuses their size.
     private static func stored(
         _ id: Int64, _ place: BatchCodec.Location, of partition: TopicPartition, if isWanted: (Int) -> Bool,
         _ connection: SQLiteConnection
@@ -322,7 +325,8 @@ enum Schema {
     }
 }
 
-/// One append within a commit.
+/// Carries out one append within a commit: it checks the writer's epoch and the idempotency key, and inserts the
+/// batches.
 struct AppendTransaction {
     let connection: SQLiteConnection
     let now: Int64

@@ -1,7 +1,8 @@
-/// The result of a check: every batch was read and compared with its checksum.
+/// Checks an embedded log for damage, for `dataprism verify --log`, and holds the result. Every batch is read and
+/// compared with its checksum.
 package struct LogVerification: Sendable {
     package struct Damage: Sendable, Equatable {
-        /// nil for tables without records.
+        /// The damaged partition, or nil if the damage is not in a partition's records.
         package var partition: TopicPartition?
         package var message: String
     }
@@ -14,7 +15,7 @@ package struct LogVerification: Sendable {
     package private(set) var usedBytes: Int64 = 0
     package private(set) var damages: [Damage] = []
 
-    /// Tables of which a running node reads only a little.
+    /// The tables that SQLite's own integrity check examines, because a running node reads only a little of them.
     private static let tables = ["topics", "partitions", "writers", "answers"]
 
     /// Reads the log in `directory`, even while other processes use it.

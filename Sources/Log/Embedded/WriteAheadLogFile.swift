@@ -1,6 +1,7 @@
 import Glibc
 
-/// Examines SQLite's write-ahead log before SQLite opens it.
+/// Examines SQLite's write-ahead log before SQLite opens it, so that damage does not silently drop acknowledged
+/// commits.
 ///
 /// SQLite takes the first incomplete frame for the end and forgets everything after it. This is right after a crash
 /// during a write. But if a byte was changed later, synced and acknowledged transactions may follow. A transaction is
@@ -80,7 +81,8 @@ struct WriteAheadLogFile {
         return .whole
     }
 
-    /// Without a header, the first frame counts as broken and shows which salts are right.
+    /// Walks the frames. If the header is broken (`start` is nil), the first frame counts as broken and shows which
+    /// salts are right.
     private static func frames(
         _ descriptor: Int32, _ path: String, _ pageSize: Int, _ isBigEndian: Bool, _ start: Checksum?, _ salts: UInt64?
     ) throws(LogError) -> Finding {
@@ -124,7 +126,7 @@ struct WriteAheadLogFile {
         }
     }
 
-    /// Returns false if the file ends earlier.
+    /// Fills `bytes` from the file. Returns false if the file ends earlier.
     private static func read(_ descriptor: Int32, _ bytes: inout [UInt8], at offset: Int64, _ path: String)
         throws(LogError) -> Bool
     {

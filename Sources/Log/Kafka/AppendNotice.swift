@@ -1,4 +1,5 @@
-/// A record of `_dataprism.appends`. It says where the records of one append are.
+/// A record of the topic `_dataprism.appends`, which says where in Kafka the records of one append are. From these
+/// notices, all nodes learn that there are new records, and which offsets belong together (``AppendRanges``).
 ///
 /// It is written before the append's transaction is committed, and outside that transaction. So readers need not wait
 /// until the transaction is decided. If the append is given up, the notice does no harm, because its offsets have no
@@ -8,7 +9,7 @@
 /// The notice of an [ordered](``PartitionAppend/orderedAt``) append has the id of its writer as its key.
 package struct AppendNotice {
     var isAtomic: Bool
-    /// nil unless the append is ordered.
+    /// The writer's id. It is nil unless the append is ordered.
     var writer: String?
     package var ranges: [(partition: TopicPartition, start: Int64, end: Int64)]
 
@@ -17,7 +18,8 @@ package struct AppendNotice {
         self.ranges = ranges
     }
 
-    /// Says that a topic is new or deleted, by an end at offset 0. What was known of an older one with its name is void.
+    /// Makes a notice that a topic was created or deleted, which an end at offset 0 signals. Readers then forget all
+    /// that they knew of an older topic with that name.
     init(created topic: String) { self.init(isAtomic: false, ranges: [(TopicPartition(topic, 0), 0, 0)]) }
 
     var created: String? { ranges.first { $0.end == 0 }?.partition.topic }

@@ -1,4 +1,5 @@
-/// Knows which offsets belong to one atomic append, so that no frontier covers only a part of it.
+/// Tracks which offsets of a log in Kafka belong to one atomic append, so that no epoch's frontier covers only a part
+/// of an append.
 ///
 /// Kafka writes the end of a transaction into each partition at a different time, and the partitions' ends are read one
 /// after the other. So the ends may be after an append in one partition and before it in another. ``closed(_:)`` moves
@@ -15,7 +16,7 @@ package struct AppendRanges: Sendable {
 
     /// The oldest first.
     private var entries: [Entry] = []
-    /// Appends that ends can still cut, and that are not below all the last known ends.
+    /// The appends that ends can still cut, because the last known ends do not cover them completely.
     private var open: [Entry] = []
     /// For each partition, where the appends end that have left ``open``.
     private var settled: [TopicPartition: Int64] = [:]
@@ -29,7 +30,7 @@ package struct AppendRanges: Sendable {
 
     package var count: Int { entries.count }
 
-    /// - Parameter writer: nil unless the append is ordered.
+    /// Adds an atomic append. `writer` is nil unless the append is ordered.
     package mutating func add(
         _ ranges: [(partition: TopicPartition, start: Int64, end: Int64)], inOrderOf writer: String? = nil
     ) {
@@ -104,7 +105,8 @@ package struct AppendRanges: Sendable {
 
     /// The largest offsets up to `ends` that cut no append. `ends` must include ``openPartitions``.
     ///
-    /// Another caller may have come first with newer ends. The result then also covers the appends that those have covered.
+    /// Another caller may have come first with newer ends. The result then also covers the appends that those newer
+    /// ends have covered.
     package mutating func closed(_ ends: [TopicPartition: Int64]) -> [TopicPartition: Int64] {
         let ends: [TopicPartition: Int64] = ends.mapValuesWithKeys { partition, end in
             max(end, settled[partition] ?? end)
@@ -174,8 +176,8 @@ package struct AppendRanges: Sendable {
         }
     }
 
-    /// Moves the offsets before each ordered append whose writer has an earlier one that they do not cover. Returns whether
-    /// any has moved.
+    /// Moves the offsets back before each ordered append whose writer has an earlier append that the offsets do not
+    /// cover. Returns whether any offset has moved.
     private func lowerOvertakers(_ offsets: inout [Int64?]) -> Bool {
         var waiting: Set<String> = []
         var hasMoved: Bool = false
@@ -186,7 +188,7 @@ package struct AppendRanges: Sendable {
         return hasMoved
     }
 
-    /// Returns whether an offset has moved.
+    /// Moves the offsets back before the append. Returns whether any offset has moved.
     private func uncover(_ entry: Entry, _ offsets: inout [Int64?]) -> Bool {
         var hasMoved: Bool = false
         for range in entry.ranges where offsets[range.partition] ?? .min > range.start {
@@ -206,7 +208,7 @@ package struct AppendRanges: Sendable {
         offsets[range.partition].map { $0 < range.end } ?? false
     }
 
-    /// Whether some of its records are covered and others are not.
+    /// Whether the offsets cover some of the append's records, but not all.
     private func isCut(_ entry: Entry, _ offsets: [Int64?]) -> Bool {
         var (isBegun, isMissing) = (false, false)
         for range in entry.ranges {

@@ -1,6 +1,7 @@
 internal import CRdkafka
 
-/// Groups Kafka's messages into batches of records with consecutive offsets and one append time.
+/// Turns the single messages that librdkafka delivers into the log's ``RecordBatch``es, each of which has consecutive
+/// offsets and one append time.
 final class BatchReader {
     private var batches: [RecordBatch] = []
     private var next: Int64
@@ -10,7 +11,7 @@ final class BatchReader {
     private var lengths: [RecordSet.Lengths] = []
     /// The records' places in their request. The list is empty unless all records of the batch have a place.
     private var places: [Int32] = []
-    /// Whether it leaves out each void ``QuickRecord``.
+    /// Whether the partition may have void ``QuickRecord``s, which the reader leaves out.
     private let hasVoid: Bool
 
     init(from offset: Int64, hasVoid: Bool) {
@@ -27,7 +28,7 @@ final class BatchReader {
             return
         }
         let order = OrderHeader(of: message)
-        // A stored record that has no time has always had this one.
+        // A record without a time gets −1000, as it always has.
         let time: Int64 = order?.time ?? KafkaTime.microseconds(of: message) ?? -1000
         if offset != next || time != self.time || lengths.isEmpty || (order?.place == nil) != places.isEmpty {
             endBatch()
@@ -54,7 +55,7 @@ final class BatchReader {
         places = []
     }
 
-    /// All batches. `position` is how far the partition was read.
+    /// Returns all batches. `position` is how far the partition was read.
     func end(at position: Int64) -> [RecordBatch] {
         endBatch()
         if position > next || batches.isEmpty {

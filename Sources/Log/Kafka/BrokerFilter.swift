@@ -1,6 +1,7 @@
 internal import Glibc
 
-/// Decides which brokers a client may connect to. A cluster names its brokers itself, so checking the first ones is not enough.
+/// Decides which Kafka brokers a client may connect to. The rule is checked at each connection, because a cluster names
+/// its brokers itself, so checking only the configured addresses is not enough.
 package final class BrokerFilter: Sendable, Hashable {
     /// Says why a broker is refused, or nil if it is not. The address has 4 or 16 bytes.
     package typealias Rule = @Sendable (_ host: String, _ port: Int, _ address: [UInt8]) -> String?

@@ -1,9 +1,10 @@
 internal import CRdkafka
 
-/// Creates, describes and trims topics. These calls wait for brokers, so they run on the consumer's thread for such
-/// calls.
+/// Kafka's admin calls: they create, describe, trim and delete topics. These calls block until brokers answer, so they
+/// run on the consumer's thread for blocking calls.
 extension KafkaConsumer {
-    /// Kafka confirms a change of topics before its brokers have heard of it. Busy ones take seconds.
+    /// How long to wait for a change of topics to show. Kafka confirms a change before its brokers have heard of it,
+    /// and busy brokers take seconds.
     private static let changeTimeout = Duration.seconds(15)
 
     static let uncleanElections: String = "unclean.leader.election.enable"
@@ -17,7 +18,7 @@ extension KafkaConsumer {
             do throws(LogError) {
                 try await requestTopic(name, partitions: partitions, replicas: replicas, configuration: safe)
             } catch  where error.code == .storage {
-                // Some services keep this setting to themselves. The status tells if theirs is unsafe.
+                // Some managed services refuse this setting. The node's status warns if their own value is unsafe.
                 try await requestTopic(name, partitions: partitions, replicas: replicas, configuration: configuration)
             }
         } catch  where error.code == .topicExists {
@@ -159,7 +160,8 @@ extension KafkaConsumer {
         }
     }
 
-    /// Three replicas if there are so many brokers, and no fewer than this topic has. nil for the brokers' default.
+    /// Returns the replication factor for new topics: three if there are that many brokers, and no fewer than this
+    /// topic has. nil stands for the brokers' default.
     func usualReplicas(beside topic: String) async throws(LogError) -> Int? {
         let count: Int = try await metadata(of: topic, "cannot ask for the brokers") { found in
             let own: Int32 =
@@ -169,7 +171,8 @@ extension KafkaConsumer {
         return count >= 3 ? count : nil
     }
 
-    /// The number of brokers, and for each topic those of its partitions and its fewest replicas.
+    /// Returns the number of brokers, and for each topic its number of partitions and the fewest replicas that a
+    /// partition has.
     func layout() async throws(LogError) -> (brokers: Int, topics: [String: (partitions: Int, replicas: Int)]) {
         try await metadata(of: nil, "cannot ask for the topics") { found in
             var topics: [String: (partitions: Int, replicas: Int)] = [:]

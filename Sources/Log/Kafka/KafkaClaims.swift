@@ -1,4 +1,6 @@
-/// Finds out what has become of the claims of idempotency keys.
+/// Finds out whether the append that has claimed an idempotency key was committed or given up. A *claim* is the record
+/// by which an append to a log in Kafka reserves its key (see ``KafkaKeys``). A repeated append needs the outcome to
+/// know whether it is a duplicate.
 ///
 /// After an outage, all clients repeat their appends at once. So one reader serves all who ask: a round asks the brokers for the
 /// bounds once, and reads each part of the topic once, however many claims it has.
@@ -51,7 +53,8 @@ actor KafkaClaims {
         isReading = false
     }
 
-    /// Leaves the questions whose transactions are open.
+    /// Reads the topic once, and answers the questions that it can. Questions whose transactions are still open stay in
+    /// `open`.
     private func round(_ open: inout [Question], _ log: KafkaLog) async throws(LogError) {
         let bounds: PartitionBounds? = try await log.bounds([KafkaLog.answers])[KafkaLog.answers]
         settle(&open) { bounds?.earliest ?? .max > $0.claim ? .success(nil) : nil }

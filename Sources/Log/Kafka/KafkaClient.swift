@@ -3,7 +3,8 @@ internal import Glibc
 internal import Synchronization
 internal import Threads
 
-/// A client of librdkafka with its threads, and the last problem that it reported.
+/// Owns one librdkafka handle, a producer or a consumer, and turns its errors into ``LogError``s. It keeps the last
+/// problem that librdkafka has logged, because that often explains a time-out.
 // SAFETY: librdkafka's calls may be made from any thread, and the pointer lives as long as the object.
 final class KafkaClient: @unchecked Sendable {
     let pointer: OpaquePointer
@@ -11,7 +12,7 @@ final class KafkaClient: @unchecked Sendable {
 
     /// The data that librdkafka's callbacks use.
     private final class Context: Sendable {
-        /// The last line of its log. It gives the reason for a time-out.
+        /// The last line of librdkafka's log, which gives the reason for a time-out.
         let complaint = Mutex("")
         /// Whether the brokers have forgotten this producer, as they do after a week without a transaction. librdkafka
         /// says so only in its log.
@@ -41,11 +42,11 @@ final class KafkaClient: @unchecked Sendable {
         context = Context(deliveries, filter)
         rd_kafka_conf_set_opaque(configuration, Unmanaged.passUnretained(context).toOpaque())
         rd_kafka_conf_set_log_cb(configuration) { client, level, facility, text in
-            // That a producer ignores a consumer's property is no reason for anything.
+            // A warning that a producer ignores a consumer's property explains no error.
             guard let facility, strcmp(facility, "CONFWARN") != 0 else { return }
             guard level <= 5, let client, let text, let opaque = rd_kafka_opaque(client) else { return }
             let line = String(cString: text)
-            // That all brokers are down only follows from the line before.
+            // The line "all brokers are down" only follows from the line before, which has the real reason.
             Context.of(opaque).complaint.withLock { if $0.isEmpty || !line.hasSuffix("brokers are down") { $0 = line } }
             if strstr(text, "INVALID_PRODUCER_ID_MAPPING") != nil {
                 Context.of(opaque).isForgotten.store(true, ordering: .releasing)
@@ -77,11 +78,11 @@ final class KafkaClient: @unchecked Sendable {
             throw LogError(.nameInvalid, "no Kafka client can be made: \(text)\(hint)")
         }
         pointer = client
-        // It fails, harmlessly, for a client that needs no tokens.
+        // This call fails, harmlessly, for a client that needs no tokens.
         if let failure = rd_kafka_sasl_background_callbacks_enable(client) { rd_kafka_error_destroy(failure) }
     }
 
-    /// The threads end in their own time, so nobody waits for a broker that does not answer.
+    /// The handle is destroyed on another thread, so that nobody waits for a broker that does not answer.
     deinit {
         let (address, context) = (UInt(bitPattern: pointer), context)
         SystemThread.start("kafka-end") {
@@ -117,7 +118,7 @@ final class KafkaClient: @unchecked Sendable {
         case RD_KAFKA_RESP_ERR_OFFSET_OUT_OF_RANGE, RD_KAFKA_RESP_ERR__AUTO_OFFSET_RESET: .offsetOutOfRange
         case RD_KAFKA_RESP_ERR__FENCED, RD_KAFKA_RESP_ERR_PRODUCER_FENCED, RD_KAFKA_RESP_ERR_INVALID_PRODUCER_EPOCH:
             .fenced
-        // Whatever the brokers have against a record itself.
+        // All refusals of a record itself count as a record that is too large.
         case RD_KAFKA_RESP_ERR_MSG_SIZE_TOO_LARGE, RD_KAFKA_RESP_ERR_RECORD_LIST_TOO_LARGE,
             RD_KAFKA_RESP_ERR_INVALID_TIMESTAMP, RD_KAFKA_RESP_ERR_INVALID_RECORD:
             .recordTooLarge

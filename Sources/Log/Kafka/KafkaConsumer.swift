@@ -49,7 +49,8 @@ package final class KafkaConsumer: Sendable {
                 "fetch.queue.backoff.ms": "10", "queued.max.messages.kbytes": "\(max(1, aheadBytes >> 10))",
                 "fetch.message.max.bytes": "\(min(Self.requestBytes, aheadBytes))",
                 "check.crcs": "true", "auto.offset.reset": "error",
-                // Until then, librdkafka asks a broker that is gone for offsets. Its default is five minutes.
+                // Until the metadata is refreshed, librdkafka asks a broker that is gone for offsets. The default is
+                // five minutes.
                 "topic.metadata.refresh.interval.ms": "3000",
             ],
             fixed: [
@@ -68,7 +69,8 @@ package final class KafkaConsumer: Sendable {
         LogThread(name: "kafka-calls", jobsMax: callsMax) { jobs in for job in jobs { job() } }
     }
 
-    /// Sets how long brokers hold the next fetches back. Unless they `gather` records for so long, they answer at the first one.
+    /// Sets how long brokers may hold back the next fetches. With `gather`, they collect records for that time.
+    /// Otherwise they answer at the first record.
     ///
     /// librdkafka has no call for this, but reads both numbers for each fetch. See docs/decisions/0107-topic-to-topic.md.
     package func fetch(within wait: Duration, gather: Bool) {
@@ -254,7 +256,7 @@ package final class KafkaConsumer: Sendable {
         for thread in sideCalls + [calls] { await thread.close() }
     }
 
-    /// Runs work that may wait for a broker on the thread for that.
+    /// Runs `work`, which may wait for a broker, on a thread for blocking calls.
     func call<Value: Sendable>(
         needsBroker: Bool = true, inOrder: Bool = true, _ work: @escaping @Sendable () throws(LogError) -> Value
     ) async throws(LogError) -> Value {

@@ -1,7 +1,8 @@
 internal import CRdkafka
 internal import Synchronization
 
-/// A place in a partition from which records are read in order. Only one task may use it at a time.
+/// Reads one Kafka partition in order, from a given offset on, while librdkafka fetches ahead. A ``KafkaConsumer``
+/// creates the cursor. Only one task may use it at a time.
 // SAFETY: librdkafka's calls for the queue and the topic may be made from any thread. Only one task uses the position.
 package final class KafkaCursor: @unchecked Sendable {
     package let topic: String
@@ -10,22 +11,23 @@ package final class KafkaCursor: @unchecked Sendable {
     package private(set) var position: Int64
     /// Whether the last news from the broker was that the partition has no more records.
     package private(set) var isCaughtUp: Bool = false
-    /// The last record that was taken.
+    /// The fingerprint of the last record that was taken.
     package private(set) var sentinel: KafkaSentinel?
-    /// The broker that sent it.
+    /// The broker that sent that record.
     package private(set) var broker: Int32?
-    /// The offset from which a new leader has lost records that this had read.
+    /// The offset from which a new leader has lost records that this cursor had read.
     private(set) var truncation: Int64?
     let signal: KafkaSignal
     private let consumer: KafkaConsumer
     private var handle: OpaquePointer?
     private var queue: OpaquePointer?
-    /// What an earlier cursor may have left in librdkafka.
+    /// The position that an earlier cursor may have left in librdkafka.
     private var formerPosition: Int64 = -1
     /// An error after records that were already returned. The next call throws it.
     private var failure: LogError?
 
-    /// About how many bytes a record has, judging by the last ones. Before any came, this takes few at once.
+    /// About how many bytes a record has, judging by the last records. It starts high, so that the first call takes few
+    /// records at once.
     private var recordBytes = 1 << 20
 
     /// How many records are taken from librdkafka at once.
@@ -70,7 +72,8 @@ package final class KafkaCursor: @unchecked Sendable {
         }
     }
 
-    /// Goes on behind a record, once the leader has said that it has that one. This may wait for librdkafka's threads.
+    /// Continues behind the sentinel's record, once the leader has confirmed that it has that record. This may wait for
+    /// librdkafka's threads.
     func seek(behind sentinel: KafkaSentinel) throws(LogError) {
         let list = rd_kafka_topic_partition_list_new(1)
         defer { rd_kafka_topic_partition_list_destroy(list) }
@@ -95,7 +98,7 @@ package final class KafkaCursor: @unchecked Sendable {
     /// Whether anything has come that was not taken.
     package var hasUpdates: Bool { failure != nil || queue.map { rd_kafka_queue_length($0) > 0 } == true }
 
-    /// This may wait for librdkafka's threads.
+    /// Stops reading. This may wait for librdkafka's threads.
     func stop() {
         consumer.forget(signal)
         guard let handle else { return }
@@ -140,7 +143,7 @@ package final class KafkaCursor: @unchecked Sendable {
         }
     }
 
-    /// nil if there is nothing yet.
+    /// Passes on the records that have arrived, without waiting. Returns nil if nothing has arrived.
     private func takeWaiting(
         bytesMax: Int, _ each: (UnsafePointer<rd_kafka_message_t>) -> Void
     ) throws(LogError) -> Progress? {
@@ -196,7 +199,8 @@ package final class KafkaCursor: @unchecked Sendable {
         return isAtEnd ? .end : hasPassedMarkers ? .markers : nil
     }
 
-    /// librdkafka keeps the markers of transactions to itself, and tells of the end only after a fetch that has waited in vain.
+    /// Moves the position past the markers of transactions, and returns whether it has moved. librdkafka does not
+    /// deliver the markers, and reports the end only after a fetch that has waited in vain.
     private func passMarkers() -> Bool {
         let next: Int64 = libraryPosition
         guard next > position, next != formerPosition, KafkaOffset.range.contains(next) else { return false }
@@ -225,7 +229,7 @@ package final class KafkaCursor: @unchecked Sendable {
     }
 }
 
-/// Records as others wrote them, in columns for a source.
+/// Records that other systems have written to Kafka, with their offsets, times and headers, for a source connector.
 package struct KafkaRecords: Sendable {
     package var records = RecordSet()
     /// The offset of each record.

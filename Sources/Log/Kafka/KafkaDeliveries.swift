@@ -1,5 +1,8 @@
 internal import CRdkafka
 
+// The values that a `KafkaProducer` takes and returns: the records to append, and the offsets that they got.
+// `KafkaDeliveries` builds these offsets from librdkafka's delivery reports, which come one record at a time.
+
 /// Records for a topic of Kafka.
 package struct KafkaAppend: Sendable {
     package var topic: String
@@ -8,7 +11,7 @@ package struct KafkaAppend: Sendable {
     package var records: RecordSet
     /// One for each record, or none at all.
     package var envelopes: [KafkaEnvelope] = []
-    /// If it is there, it takes the place of ``records``. It is unpacked only while it is being sent.
+    /// The records in compressed form, in place of ``records``. They are unpacked only while they are being sent.
     var packed: PackedRecords?
     /// See ``PartitionAppend/parsed``.
     var parsed: (any ParsedForm)?
@@ -34,7 +37,7 @@ package struct KafkaAppend: Sendable {
 
 /// What a record has besides its key and its value.
 package struct KafkaEnvelope: Sendable {
-    /// nil leaves it to the append.
+    /// The record's partition, or nil to use the append's partition.
     package var partition: Int?
     /// The record's timestamp, in microseconds since 1970. nil stands for the present time.
     package var time: Int64?

@@ -1,8 +1,9 @@
 /// Tracks the end offsets of tables' partitions, so that a log in Kafka need not ask the brokers for them before each
 /// epoch. It is a value without I/O.
 ///
-/// A transaction of this process moves them if it follows them without a gap: then nothing undecided lies below its records, and no other
-/// append is cut. Any other news is a *doubt*, after which the driver asks. See docs/decisions/0107-topic-to-topic.md.
+/// A transaction of this process moves the ends if its records follow them without a gap: then no undecided record lies
+/// below, and no other append is cut. Any other news is a *doubt*, after which the driver asks the brokers. See
+/// docs/decisions/0107-topic-to-topic.md.
 package struct KafkaEndOffsets {
     private struct Commit {
         let producer: String
@@ -16,7 +17,7 @@ package struct KafkaEndOffsets {
     package var hasMarkers: Bool = false
     var hasSeenEpoch: Bool = false
     private var commits: [TopicPartition: Commit] = [:]
-    /// Where the first commits have ended.
+    /// Where this process's first commit to each partition has ended.
     private var firstEnds: [TopicPartition: Int64] = [:]
     /// The ends that have moved since the last mark. nil until a mark is given out.
     private var moved: [TopicPartition: Int64]?
@@ -25,9 +26,11 @@ package struct KafkaEndOffsets {
     /// A counter that grows with each doubt and each mark.
     private var version: Int = 1
 
-    /// The brokers confirm a commit before its partitions show it, and the next one often follows within this time.
+    /// How long a commit counts as recent. The brokers confirm a commit before its partitions show it, and the next
+    /// commit often follows within this time.
     package static let freshTime: Duration = .milliseconds(250)
-    /// Transactions with so many records follow each other more slowly.
+    /// A transaction with at least this many records counts as recent for longer, because such transactions follow each
+    /// other more slowly.
     private static let backlogRecordsMin: Int64 = 5_000
 
     package init() {}
@@ -60,7 +63,8 @@ package struct KafkaEndOffsets {
         doubt()
     }
 
-    /// An end from the brokers, without the marker of a recent commit. That alone is not worth an epoch.
+    /// Returns an end from the brokers without the marker of a recent commit, because a marker alone is not worth an
+    /// epoch.
     package func withoutMarker(_ end: Int64, of partition: TopicPartition, now: ContinuousClock.Instant) -> Int64 {
         guard hasMarkers, let last: Commit = commits[partition], end == last.end + 1, ends[partition] == last.end,
             now < last.expiry

@@ -1,6 +1,7 @@
 internal import CRdkafka
 
-/// The offsets of consumer groups. Dataprism is never a member of one.
+/// Reads and writes the committed offsets of Kafka consumer groups, so that a source can begin where a group has
+/// stopped, and report its own progress to a group. Dataprism never becomes a member of a group.
 extension KafkaConsumer {
     /// Returns the group's committed offset for each partition. Partitions without an offset are left out.
     package func offsets(ofGroup group: String, in topic: String, partitions count: Int) async throws(LogError) -> [Int:

@@ -1,6 +1,7 @@
 internal import CXXHash
 
-/// The idempotency keys that are in use, according to the topic `_dataprism.answers`.
+/// An index of the idempotency keys that are in use in a log in Kafka, built from the topic `_dataprism.answers`. A
+/// client sends such a key so that a repeated append is stored only once.
 ///
 /// An append with a key first writes a *claim* and at last its *answer*, both in its own transaction. If two appends
 /// use one key, the one whose claim has the smaller offset continues. The other gives up and checks what became of the
@@ -63,7 +64,7 @@ struct KafkaKeys: Sendable {
         if value.elementsEqual(Self.deletion) {
             deletions[String(decoding: key, as: UTF8.self)] = offset
             guard deletions.count % 256 == 0 else { return }
-            // Those that are older than all claims void none.
+            // A deletion that is older than all claims voids none of them, so it can be forgotten.
             let first: Int64 = entries.values.lazy.map(\.claim).min() ?? .max
             return deletions = deletions.filter { $0.value > first }
         }

@@ -1,24 +1,30 @@
 internal import CRdkafka
 
+// Asks Kafka's brokers who leads a topic's partitions. A broker that has lost the lead may answer with an old end
+// offset, which would look like a loss of records. So the log has the replicas confirm the leader before it believes
+// such an end.
+
 /// What one broker reports about a topic and the leaders of its partitions.
 package struct KafkaTopicState: Sendable, Equatable {
-    /// Another one for each topic that has had this name. nil if the brokers or librdkafka have no ids.
+    /// Kafka's id of the topic, which differs for each topic that has had this name. It is nil if the brokers or
+    /// librdkafka have no ids.
     package var id: String?
     /// The topic's partitions, by their numbers.
     package var partitions: [Int: Partition] = [:]
 
     package struct Partition: Sendable, Equatable {
-        /// −1 for none.
+        /// The leading broker, or −1 if there is none.
         package var leader: Int32
         package var inSync: [Int32]
         package var replicas: Int
     }
 }
 
-/// A broker that has lost the lead of a partition may not know it, and then answers with an old end. Its successor is
-/// one of the replicas that it takes to be in sync. So it still leads if all of these say so.
+/// A broker that has lost the lead of a partition may not know it. Its successor is one of the replicas that the broker
+/// takes to be in sync. So the broker still leads if all these replicas say so.
 extension KafkaConsumer {
-    /// The ends of partitions. One that is below what it has `reached` before is returned only if it is true.
+    /// Returns the ends of partitions. An end below what the partition has `reached` before is returned only after its
+    /// leader is confirmed.
     ///
     /// - Throws: `busy` while nobody can tell.
     package func ends(
@@ -80,7 +86,8 @@ extension KafkaConsumer {
         return nil
     }
 
-    /// The topic as a certain broker knows it, or any. nil if it knows none of this name.
+    /// Returns the topic as `broker` knows it, or as any broker does. Returns nil if the broker knows no topic of this
+    /// name.
     package func state(of topic: String, knownTo broker: Int32? = nil) async throws(LogError) -> KafkaTopicState? {
         let attempt = "cannot ask \(broker.map { "the broker \($0)" } ?? "a broker") about \(topic)"
         if let library = KafkaLibrary.describing {

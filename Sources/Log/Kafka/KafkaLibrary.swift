@@ -4,7 +4,7 @@ internal import Glibc
 /// The librdkafka that this process has loaded. It may be newer than the headers of the build, so newer functions are
 /// found by their names.
 package enum KafkaLibrary {
-    /// What does not work with it, and what to do. nil if everything works.
+    /// A warning about what does not work with this version, with the remedy. It is nil if everything works.
     package static let shortcomings = shortcomings(of: rd_kafka_version(), String(cString: rd_kafka_version_str()))
 
     /// - Parameter version: as `rd_kafka_version` has it.

@@ -63,7 +63,7 @@ extension KafkaLog {
 }
 
 extension LogLocation {
-    /// Tries all that a log needs of Kafka on a topic of its own, and returns what fails.
+    /// Tries everything that a log needs of Kafka on a temporary topic, and returns a line for each step that fails.
     ///
     /// - Throws: if no broker answers.
     package func tryBrokers() async throws(LogError) -> [String] {

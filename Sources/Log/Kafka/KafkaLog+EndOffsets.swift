@@ -1,13 +1,13 @@
 internal import Synchronization
 
-/// Answers from memory what the log knows from its own appends, their end offsets and their records, so that it need
-/// not ask the brokers.
+/// Lets a log in Kafka answer from memory. The log remembers the end offsets and the records of its own appends, so
+/// that an epoch usually need not ask the brokers for them. ``KafkaEndOffsets`` holds the state.
 extension KafkaLog {
     package var recentBatches: RecentBatches? { recent }
 
     package var controlStamp: Int64 { controlChanges.load(ordering: .acquiring) }
 
-    /// Whether epochs read it.
+    /// Whether epochs read this partition: it belongs to a table or to the clock.
     static func isInput(_ partition: TopicPartition) -> Bool {
         !partition.topic.hasPrefix(ownPrefix) || partition.topic == ownPrefix + "clock"
     }
@@ -21,7 +21,7 @@ extension KafkaLog {
     package func note(ends: [TopicPartition: Int64]) {
         let isFollower: Bool = endOffsets.withLock { endOffsets in
             endOffsets.hasSeenEpoch = true
-            // Only the names of virtual topics have this sign.
+            // Virtual topics, whose names have an `@`, are not in the log.
             for (partition, end) in ends where !partition.topic.utf8.contains(UInt8(ascii: "@")) {
                 endOffsets.learn(end, of: partition)
             }
@@ -30,7 +30,8 @@ extension KafkaLog {
         if isFollower { tail.watchers.yield() }
     }
 
-    /// Of the appends that others have reported, those whose commits must be asked for. A follower hears of a source's from the next epoch.
+    /// Returns those of the reported appends whose commits this node must ask the brokers for. A node that does not
+    /// drive the epochs learns of a source's appends from the next epoch instead.
     func awaited(among appended: [TopicPartition: Int64]) -> [TopicPartition: Int64] {
         guard endOffsets.withLock({ $0.isFollower }) else { return appended }
         return appended.filter { !Self.isInput($0.key) && !$0.key.topic.hasPrefix(Self.ownPrefix + "position.") }
@@ -45,7 +46,7 @@ extension KafkaLog {
         return ends
     }
 
-    /// Takes all appends of a transaction, on its producer's thread.
+    /// Notes all appends of a committed transaction. It is called on the producer's thread.
     func noteCommitted(_ all: [(KafkaAppend, KafkaAppendOffsets)], by producer: String) {
         var runs: [(partition: TopicPartition, run: OffsetRun)] = []
         for (append, place) in all where !place.runs.isEmpty {
@@ -65,7 +66,8 @@ extension KafkaLog {
         tail.watchers.yield()
     }
 
-    /// Makes the batches that a read would give. Only the records of an ordered append keep their places.
+    /// Puts an append's records into the cache of recent batches, as a read would return them. Only the records of an
+    /// ordered append keep their places.
     private func handOver(_ append: KafkaAppend, of partition: TopicPartition, at place: KafkaAppendOffsets) {
         guard place.runs.count == 1 else { return }
         let records: RecordSet = append.orderedAt == nil ? append.records.with(places: []) : append.records
@@ -83,8 +85,8 @@ extension KafkaLog {
         }
     }
 
-    /// Takes ends that ``KafkaWatch`` has found, by their names in Kafka, and tells the watchers of those that are news. nil if the
-    /// brokers have not answered.
+    /// Notes the ends that ``KafkaWatch`` has found, by their names in Kafka, and wakes the log's watchers if any end
+    /// is new. `found` is nil if the brokers have not answered.
     func noteFound(_ found: [TopicPartition: Int64]?, last: inout [TopicPartition: Int64]) {
         var isChange: Bool = found == nil
         var isControl: Bool = found == nil

@@ -1,12 +1,15 @@
 internal import Synchronization
 
-/// Idempotency keys. They count until the brokers delete their records, after a day by the brokers' clocks.
+/// Idempotent appends for a log in Kafka: a client's key makes sure that a repeated append is stored only once.
+/// ``KafkaKeys`` describes the protocol of claims and answers. A key counts until the brokers delete its records, after
+/// a day by the brokers' clocks.
 extension KafkaLog {
     static let keyBytesMax = 128
     static var answers: TopicPartition { TopicPartition(keyTopic, 0) }
 
-    /// The claim of an append's key, and the check after it is written. If there is an older claim, nothing is
-    /// committed.
+    /// Returns the record that claims an append's key, and the step that follows once the claim is written. That step
+    /// throws if there is an older claim, so that nothing is committed. Otherwise it returns the record with the
+    /// answer.
     func claim(
         _ idempotency: Idempotency, count: Int
     ) -> (append: KafkaAppend, following: @Sendable ([KafkaAppendOffsets]) throws(LogError) -> [KafkaAppend]) {

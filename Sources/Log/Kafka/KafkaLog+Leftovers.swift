@@ -1,4 +1,5 @@
-/// Finds and deletes topics that nobody needs any more. Others may have topics on the same brokers.
+/// The Kafka log's part of cleaning up: it lists and deletes the topics that nobody needs any more. Other systems may
+/// have topics on the same brokers, so the ``KafkaRegister`` decides which topics belong to this log.
 extension KafkaLog {
     package func tableTopics() async throws(LogError) -> [TopicDescription] { try await tableTopics(named: nil) }
 
@@ -27,7 +28,8 @@ extension KafkaLog {
         return own
     }
 
-    /// A log from before the register keeps the topics that look like its own. A new log has none.
+    /// Returns the register. For a log that is older than the register, it first adds the topics that look like the
+    /// log's own. A new log has no such topics.
     @discardableResult
     func completeRegister() async throws(LogError) -> [String: String] {
         let known: [String: String] = try await registered()
@@ -39,7 +41,8 @@ extension KafkaLog {
         return try await registered()
     }
 
-    /// Those with the prefix and the settings that the log gives, unless a log with a longer prefix can have made them.
+    /// Returns the topics that have the log's prefix and the settings that the log gives, unless a log with a longer
+    /// prefix could have made them.
     private func likelyTopics(named wanted: String?) async throws(LogError) -> [TopicDescription] {
         let counts: [String: Int] = try await metadataClient.partitionCounts()
 
@@ -58,7 +61,8 @@ extension KafkaLog {
 
     package func outsideName(of topic: String) -> String? { prefix + topic }
 
-    /// Brokers do not tell clients. So it takes all records to be as large as the first ones.
+    /// Estimates a topic's size, because brokers do not report it. All records are assumed to be as large as the first
+    /// ones.
     package func bytes(of topic: TopicDescription) async throws(LogError) -> Int64 {
         let all = try await bounds((0..<topic.configuration.partitions).map { TopicPartition(topic.name, $0) })
         let offsets: Int64 = all.values.reduce(0) { $0 + $1.end - $1.earliest }

@@ -1,4 +1,5 @@
-/// Keeps logs apart whose prefixes overlap. `prod.eu.orders` is `eu.orders` to the log `prod`, and `orders` to `prod.eu`.
+/// Keeps two logs on the same Kafka brokers from sharing a topic when their prefixes overlap. For example, the Kafka
+/// topic `prod.eu.orders` is `eu.orders` to the log `prod`, and `orders` to the log `prod.eu`.
 extension KafkaConsumer {
     /// The prefixes of the other logs that overlap with this one, in order. All end with a dot.
     func prefixes(overlapping prefix: String) async throws(LogError) -> [String] {

@@ -49,7 +49,7 @@ package final class KafkaLog: EventLog {
         var ends: [TopicPartition: Int64] = [:]
         /// The offsets below which records were to be deleted.
         var trimmed: [TopicPartition: Int64] = [:]
-        /// Where this process' last transactions ended, and until when ``bounds(_:)`` waits for them.
+        /// Where this process's last transactions ended, and until when ``bounds(_:)`` waits for them to show.
         var committed: [TopicPartition: (end: Int64, until: ContinuousClock.Instant)] = [:]
 
         /// See ``KafkaLog/incarnation(of:)``.
@@ -76,7 +76,7 @@ package final class KafkaLog: EventLog {
     private static let noticesAtStart: Int64 = 10_000
     /// Unneeded records are deleted once there are this many.
     private static let trimmedAtOnce: Int64 = 1_000
-    /// Kafka's default is below the size that a table's record may have.
+    /// The largest message. Kafka's default is below the size that a table's record may have.
     static let messageBytesMax: Int = 8 << 20
     /// Kafka's limit also covers the headers of a record and of its batch, and what compression may add.
     private static let messageOverhead: Int = 64 << 10
@@ -188,7 +188,8 @@ package final class KafkaLog: EventLog {
         )
     }
 
-    /// Ends wait a moment for a commit to show. They cannot wait for ever, because another writer's open transaction hides it, too.
+    /// Makes ``bounds(_:)`` wait a moment for a commit to show. It cannot wait for ever, because another writer's open
+    /// transaction also hides the commit.
     func awaitEnd(_ end: Int64, of partition: TopicPartition) {
         known.withLock {
             if end > $0.committed[partition]?.end ?? 0 {
@@ -418,8 +419,8 @@ package final class KafkaLog: EventLog {
         }
     }
 
-    /// Ends that cut no append. nil if one of the topics was deleted or made again meanwhile: they may then be those of
-    /// the old one.
+    /// Returns ends that cut no append. Returns nil if one of the topics was deleted or made again meanwhile, because
+    /// the ends may then be those of the old topic.
     private func wholeEnds(_ partitions: [TopicPartition], in incarnations: [String: Int]) async throws(LogError)
         -> [TopicPartition: Int64]?
     {
@@ -470,7 +471,7 @@ package final class KafkaLog: EventLog {
         }
     }
 
-    /// The ends of partitions, and of others that share an open append with some.
+    /// Returns the ends of `partitions`, and of the `open` partitions, which have appends that are not yet covered.
     private func ends(
         of partitions: Set<TopicPartition>, and open: Set<TopicPartition>
     ) async throws(LogError) -> [TopicPartition: Int64] {

@@ -1,11 +1,15 @@
 internal import CRdkafka
 internal import CXXHash
 
+// Detects that Kafka has lost records that a reader has already seen or still needs: they were deleted, a new leader
+// has dropped them, or the topic was made again. Offsets alone cannot show all of these, so the reader keeps a
+// fingerprint of its last record, the `KafkaSentinel`.
+
 /// Identifies a record that was read from Kafka, so that a reader can later check whether records were lost. While this
 /// record is still there, so are all before it, unless they were deleted by age.
 package struct KafkaSentinel: Sendable, Equatable {
     package var offset: Int64
-    /// The epoch of the leader that took it. −1 if the brokers or librdkafka have no epochs.
+    /// The epoch of the leader that accepted the record. It is −1 if the brokers or librdkafka have no epochs.
     package var epoch: Int32
     /// The hash of the record's time, key and value.
     package var hash: UInt64
@@ -55,7 +59,7 @@ extension KafkaConsumer {
         try KafkaConsumer(settings, wait: .milliseconds(5), aheadBytes: 16 << 10, sideThreads: 1)
     }
 
-    /// What has happened to a topic since it had this id and was read up to these places, by partition.
+    /// Finds out which records a topic has lost, by partition, since it had this id and was read up to these positions.
     ///
     /// - Throws: `busy` while nobody can tell.
     package func losses(
@@ -102,7 +106,8 @@ extension KafkaConsumer {
         return (state, losses)
     }
 
-    /// Whether each partition has the last record that was read of another topic, at the same offset and with the same time.
+    /// Whether the topic is a mirror of the one that was read: each partition has the last record that was read, at the
+    /// same offset and with the same time.
     private func isMirror(_ topic: String, at places: [KafkaReadPosition]) async throws(LogError) -> Bool {
         let partitions: [TopicPartition] = places.indices.map { TopicPartition(topic, $0) }
         let starts: [TopicPartition: Int64] = try await offsets(partitions, at: .earliest)
@@ -134,7 +139,8 @@ extension KafkaConsumer {
         return found
     }
 
-    /// Where the records of a sentinel's epoch end, if that is before it. The leader knows.
+    /// Asks the leader where the records of the sentinel's leader epoch end. Returns that offset if it is before the
+    /// sentinel.
     private func truncation(
         of partition: TopicPartition, before sentinel: KafkaSentinel, earliest: Int64
     ) async throws(LogError) -> Int64? {
@@ -171,7 +177,7 @@ extension KafkaConsumer {
 }
 
 extension KafkaTopicState {
-    /// Whether it is known not to be the topic with this id.
+    /// Whether this is known to be another topic than the one with the id `other`.
     package func isOther(than other: String?) -> Bool { id != nil && other != nil && id != other }
 }
 

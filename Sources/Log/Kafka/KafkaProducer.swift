@@ -159,7 +159,7 @@ final class KafkaTransactions: @unchecked Sendable {
 
     /// How long to wait for the reports about records that were given up.
     private static let purgeMilliseconds: Int32 = 1_000
-    /// If this one takes longer, the next producer ends the transaction.
+    /// How long an abort may take. After that, the next producer ends the transaction.
     private static let abortMilliseconds: Int32 = 1_000
 
     private let client: KafkaClient
@@ -232,7 +232,7 @@ final class KafkaTransactions: @unchecked Sendable {
         }
     }
 
-    /// The appends before these took so long that these would have to wait just as long.
+    /// Whether a job has waited so long behind earlier appends that it would probably time out as they did.
     private static func isLate(_ job: KafkaProducer.Job, _ now: ContinuousClock.Instant) -> Bool {
         now - job.asked > .milliseconds(flushMilliseconds)
     }
@@ -312,7 +312,7 @@ final class KafkaTransactions: @unchecked Sendable {
         var deadline = ContinuousClock.now + .milliseconds(Self.flushMilliseconds)
         let isLarge: Bool = appends.contains { $0.packed != nil }
         while !open.isEmpty, deliveries.failures.isEmpty {
-            // Only the brokers' limit of a transaction ends a large append that gets on.
+            // A large append that makes progress is limited only by the brokers' time-out for transactions.
             if isLarge { deadline = .now + .milliseconds(Self.flushMilliseconds) }
             var rooms: [TopicPartition: Int] = [:]
             for number in open {
@@ -351,7 +351,7 @@ final class KafkaTransactions: @unchecked Sendable {
         throw LogError(.indefinite, error.message)
     }
 
-    /// What the broker has against it; nil if the transaction has ended.
+    /// Aborts the transaction. Returns the broker's objection, or nil if the transaction has ended.
     private func abort() -> LogError? {
         end = LogError(.fenced, "the producer \(id ?? "") has given up a transaction")
         guard let failure = rd_kafka_abort_transaction(client.pointer, Self.abortMilliseconds) else { return nil }
@@ -370,7 +370,7 @@ final class KafkaTransactions: @unchecked Sendable {
 
     // MARK: records
 
-    /// Where the records of an append begin that librdkafka has not got yet.
+    /// The position in an append from which librdkafka has not been given the records yet.
     private struct Rest {
         var record = 0
         var byte = 0
@@ -448,7 +448,7 @@ final class KafkaTransactions: @unchecked Sendable {
         messages.removeAll(keepingCapacity: true)
     }
 
-    /// librdkafka's batches have neither times nor headers.
+    /// Sends a single record with its envelope, because librdkafka's call for batches takes neither times nor headers.
     private func send(_ message: rd_kafka_message_t, in envelope: KafkaEnvelope, _ number: Int) {
         guard deliveries.failures[number] == nil else { return }
         let headers: OpaquePointer? = envelope.headers.isEmpty ? nil : rd_kafka_headers_new(envelope.headers.count)

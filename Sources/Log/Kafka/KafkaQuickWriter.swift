@@ -1,5 +1,9 @@
 internal import Synchronization
 
+// A faster way to append the small, frequent records of epochs and of sinks' batches to Kafka. Each such topic has a
+// single writer, so a record can be stored with one request and no transaction, while an outdated writer is still
+// fenced.
+
 /// Records that only one writer appends, and that need no transaction: those of epochs, and of the batches of a sink.
 package enum QuickRecord {
     /// The key of a record that may be stored without a transaction. Earlier releases must refuse its value, because
@@ -13,7 +17,7 @@ package enum QuickRecord {
         partition == epochs || partition.topic.hasPrefix(sinkPrefix)
     }
 
-    /// Where the writer with this id appends them. nil if it has none.
+    /// Returns the partition to which the writer with this id appends quick records, or nil if it has none.
     static func partition(ofWriter id: String) -> TopicPartition? {
         id == "_dataprism.coordinator" ? epochs : id.hasPrefix(sinkPrefix) ? TopicPartition(id, 0) : nil
     }
@@ -41,14 +45,15 @@ final class KafkaQuickWriter: LogWriter {
     var id: String { writer.id }
     var epoch: Int64 { writer.epoch }
 
-    /// - Parameter writer: it has ended the transactions of older writers.
+    /// - Parameter writer: a writer that has ended the transactions of older writers.
     init(_ writer: KafkaWriter, _ log: KafkaLog, _ partition: TopicPartition) async throws(LogError) {
         self.partition = partition
         (self.writer, self.log) = (writer, log)
         guard let newest = try await log.last(1, of: partition).last?.records.records.last,
             newest.key?.starts(with: QuickRecord.quickKey) == true
         else { return }
-        // One alone could be taken for the marker that ends a transaction. Their value stops earlier releases.
+        // Two void records fence the older writer; one alone could be mistaken for the marker that ends a transaction.
+        // Their value stops earlier releases.
         var void: RecordSet = RecordSet()
         for _ in 0..<2 { void.append(key: QuickRecord.key(at: -1), value: newest.value) }
         _ = try await send(void)
@@ -89,7 +94,7 @@ final class KafkaQuickWriter: LogWriter {
                 KafkaAppend(topic: log.kafka(partition).topic, partition: 0, records: records)
             ])
         } catch {
-            // That is about the shared producer, and not about this writer.
+            // The error `fenced` is about the shared producer, and not about this writer.
             throw error.code == .fenced ? LogError(.indefinite, error.message) : error
         }
     }

@@ -53,7 +53,7 @@ final class KafkaReaders: Sendable {
     var isClosed: Bool { state.withLock { $0.isClosed } }
 
     /// Passes the records from `offset` on to `each`, about `bytesMax` bytes of them. Returns how far the partition was
-    /// read. It must end behind `offset`.
+    /// read. The partition must end behind `offset`.
     func read(
         _ partition: TopicPartition, from offset: Int64, bytesMax: Int,
         _ each: (UnsafePointer<rd_kafka_message_t>) -> Void
@@ -95,7 +95,7 @@ final class KafkaReaders: Sendable {
 
     private enum Choice {
         case use(Lease)
-        /// Start a cursor there, after the old one has ended.
+        /// Start a cursor in this slot, after the slot's old cursor has ended.
         case begin(Int, KafkaConsumer, after: KafkaCursor?)
         /// End an unused cursor to make room.
         case drop(Int, KafkaConsumer, KafkaCursor)

@@ -24,7 +24,7 @@ struct KafkaRegister: Sendable {
 extension KafkaLog {
     private static let partition = TopicPartition(KafkaRegister.topic, 0)
 
-    /// The register as it is now.
+    /// Reads the register up to its end, and returns its entries.
     func registered() async throws(LogError) -> [String: String] {
         let all: PartitionBounds? = try await bounds([Self.partition])[Self.partition]
         while case let next = max(register.withLock({ $0.next }), all?.earliest ?? 0), next < all?.end ?? 0 {

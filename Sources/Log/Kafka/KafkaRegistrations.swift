@@ -1,4 +1,5 @@
-/// The producers of each writer, according to the topic `_dataprism.writers`.
+/// Fences the writers of a log in Kafka: it tracks the producers of each writer's id, from the topic
+/// `_dataprism.writers`, so that only the newest writer of an id can append.
 ///
 /// Each producer has its own transactional id, and a record here before it begins. A writer that registers ends the
 /// transactions of all that registered before it, and then deletes their records. Of two writers, the one that

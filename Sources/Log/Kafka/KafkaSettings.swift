@@ -9,9 +9,9 @@ package struct KafkaSettings: Sendable, Hashable {
     package var brokers: String
     /// Properties by their names in librdkafka. With `env:NAME` or `file:PATH`, the value is in a variable or a file.
     package var properties: [String: String]
-    /// Further properties, whose values stand as they are.
+    /// Further properties, whose values are taken literally.
     package var values: [String: String]
-    /// nil if a client may connect to every broker.
+    /// Limits the brokers that a client may connect to. With nil, all are allowed.
     package var filter: BrokerFilter?
 
     package init(brokers: String, properties: [String: String] = [:], values: [String: String] = [:]) {
@@ -34,7 +34,7 @@ package struct KafkaSettings: Sendable, Hashable {
     /// Longer files of secrets are refused.
     private static let fileBytesMax = 65_536
 
-    /// Fails if librdkafka does not know a property, refuses its value, or would pass it over.
+    /// Fails if librdkafka does not know a property, refuses its value, or would ignore it.
     func check() throws(LogError) {
         rd_kafka_conf_destroy(try configuration(defaults: [:], fixed: [:]))
         for (name, value) in properties.sorted(by: <) where Self.settled[name]?.contains(value) == false {
@@ -47,7 +47,8 @@ package struct KafkaSettings: Sendable, Hashable {
             .nameInvalid, "the property \"\(idle.name)\" would have no effect unless \(idle.needs) is \(idle.values)")
     }
 
-    /// Properties that no user chooses, with the values that say the same.
+    /// The properties that Dataprism decides itself, each with the values that a user may still give because they mean
+    /// the same.
     private static let settled: [String: [String]] = [
         "bootstrap.servers": [], "metadata.broker.list": [], "transactional.id": [], "group.id": [],
         "acks": ["all", "-1"],
@@ -55,7 +56,7 @@ package struct KafkaSettings: Sendable, Hashable {
         "enable.auto.commit": ["false"],
     ]
 
-    /// A property of a log-in or of TLS that librdkafka would pass over, and the other property that it needs.
+    /// Finds a property for log-in or TLS that librdkafka would ignore, and the other property that it needs.
     package static func idleProperty(among properties: [String: String]) -> (
         name: String, needs: String, values: String
     )? {
@@ -100,7 +101,8 @@ package struct KafkaSettings: Sendable, Hashable {
                 switch rd_kafka_conf_set(configuration, name, value, nil, 0) {
                 case RD_KAFKA_CONF_OK: continue
                 case RD_KAFKA_CONF_UNKNOWN:
-                    // A property of ours that this version of librdkafka does not have yet is a refinement.
+                    // Dataprism's own properties are only refinements, so one that this version of librdkafka lacks is
+                    // skipped.
                     guard properties[name] != nil || self.values[name] != nil else { continue }
                     throw LogError(.nameInvalid, "librdkafka has no property \"\(name)\"")
                 default:

@@ -1,7 +1,8 @@
 internal import Dispatch
 internal import Synchronization
 
-/// Wakes the caller that waits for one of librdkafka's queues.
+/// Lets a Swift task wait, with a deadline, until one of librdkafka's queues has something new. librdkafka's thread
+/// calls ``notify()``, so no thread of Swift's pool has to block.
 final class KafkaSignal: Sendable {
     private struct State {
         var wasNotified = false

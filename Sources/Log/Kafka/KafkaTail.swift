@@ -2,11 +2,12 @@ internal import CRdkafka
 internal import Synchronization
 internal import Threads
 
-/// Follows what all users of the log report about their appends, on a thread of its own: which offsets belong together,
-/// which idempotency keys are in use, and that there is something new.
+/// Follows the bookkeeping topics of a log in Kafka, on a thread of its own. From them it learns what all processes
+/// report: which offsets belong to one append, which idempotency keys are in use, which writers exist, and that there
+/// are new records.
 ///
-/// It also reads undecided records. An append reports its ranges before it is committed. So whoever sees a part of it
-/// knows where the rest is.
+/// The tail also reads the records of open transactions. An append reports its ranges before it is committed, so a
+/// process that sees a part of the append knows where the rest is.
 // SAFETY: `queue` and `handles` are used by the thread alone after `start`; all else is behind the lock.
 final class KafkaTail: @unchecked Sendable {
     struct Seen {
@@ -19,9 +20,10 @@ final class KafkaTail: @unchecked Sendable {
         fileprivate(set) var keysBegin: Int64 = 0
         /// Topics that were created since the log last looked here.
         var created: Set<String> = []
-        /// Where this process' appends end whose notices are on their way. Their writers tell the watchers themselves.
+        /// The ends of this process's appends whose notices have not been read yet. Their writers tell the watchers
+        /// themselves.
         var ownEnds: [TopicPartition: Int64] = [:]
-        /// Where these notices end.
+        /// The offset behind this process's last notice.
         var ownNoticesEnd: Int64 = 0
         fileprivate var waiters: [Waiter] = []
         fileprivate var isClosed = false
@@ -77,10 +79,11 @@ final class KafkaTail: @unchecked Sendable {
         for handle in handles { rd_kafka_topic_destroy(handle) }
     }
 
-    /// - Parameters:
-    ///   - starts: where to begin in each topic.
-    /// - keysBegin: where the topic of keys ends.
-    /// - each: called on the thread after each look, with the new appends. It returns how soon to call it again.
+    /// Starts the thread.
+    /// - Parameter starts: where to begin in each topic.
+    /// - Parameter keysBegin: where the topic of keys ends.
+    /// - Parameter each: is called on the thread after each poll, with the new appends. It returns how soon to call it
+    ///   again.
     func start(
         _ starts: [String: Int64], keysBegin: Int64, each: @escaping @Sendable ([TopicPartition: Int64]) -> Duration
     ) throws(LogError) {

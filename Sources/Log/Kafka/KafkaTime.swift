@@ -19,7 +19,8 @@ package enum KafkaTime {
 
 /// The limits for offsets that come from a broker, which may send any number.
 package enum KafkaOffset {
-    /// No partition gets so far, and the offsets of a thousand partitions can be added up.
+    /// The valid offsets. No partition gets beyond them, and the offsets of a thousand partitions can be added up
+    /// without overflow.
     package static let range: Range<Int64> = 0..<(1 << 52)
 
     static func error(_ offset: Int64, of partition: TopicPartition) -> LogError {

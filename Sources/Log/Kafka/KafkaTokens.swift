@@ -3,7 +3,8 @@ internal import Synchronization
 
 /// Logs in to Amazon MSK, whose IAM takes a signed request as a token of OAUTHBEARER.
 package enum KafkaTokens {
-    /// It gets the brokers, and the id and the secret of a key. These are empty for the node's own identity.
+    /// Makes a token from the brokers' addresses, and the id and the secret of an AWS key. The id and the secret are
+    /// empty for the node's own identity.
     package typealias Signer = @Sendable (_ brokers: String, _ id: String, _ secret: String) async throws -> String
 
     package static let mechanism: String = "AWS_MSK_IAM"
@@ -26,7 +27,8 @@ package enum KafkaTokens {
         }
     }
 
-    /// It blocks librdkafka's background thread, so the client lives until it is done.
+    /// Gives the client a new token. This blocks librdkafka's background thread, so the client stays alive until it is
+    /// done.
     private static func renew(_ client: UInt, _ text: String) {
         let done = Semaphore()
         let lines: [String] = (text + "\n\n").split(separator: "\n", omittingEmptySubsequences: false).map(String.init)

@@ -1,7 +1,8 @@
 internal import Glibc
 internal import Threads
 
-/// Reads the partitions of any Kafka topic from any offset. Several readers may do so at a time.
+/// Reads a Kafka topic that is not part of the log, from any partition and offset, through a pool of cursors
+/// (``KafkaReaders``). Several readers may use it at a time.
 package final class KafkaTopicReader: Sendable {
     private let topic: String
     private let readers: KafkaReaders

@@ -1,10 +1,11 @@
 internal import Synchronization
 
-/// Tells watchers of the log when appends can be read. It runs on the tail's thread.
+/// Polls Kafka to find out when new appends can be read, and then wakes the log's watchers. It runs on the thread of
+/// ``KafkaTail``.
 ///
-/// An append reports where its records are before it is committed. So this asks for the ends of those partitions until
-/// they are beyond the records. Other systems may also write to the log's topics without a report. A look from time to
-/// time finds that.
+/// An append reports where its records are before it is committed. So the watch asks for the ends of those partitions
+/// until they are beyond the records. Other systems may also write to the log's topics without a report, so the watch
+/// checks all known partitions from time to time.
 // SAFETY: the tail's thread alone calls it.
 final class KafkaWatch: @unchecked Sendable {
     private let metadataClient: KafkaConsumer
@@ -13,7 +14,7 @@ final class KafkaWatch: @unchecked Sendable {
     private var lastEnds: [TopicPartition: Int64] = [:]
     /// Reported offsets that cannot be read yet.
     private var awaited: [TopicPartition: Int64] = [:]
-    /// Their ends, until the log is told.
+    /// The ends that were found for the awaited partitions, until the log is told.
     private var found: [TopicPartition: Int64] = [:]
     private var wait = KafkaWatch.shortest
     private var failures = 0
@@ -26,9 +27,9 @@ final class KafkaWatch: @unchecked Sendable {
     private static let longest = Duration.milliseconds(50)
     /// After this many failed requests for end offsets, the watch stops waiting for the reported offsets.
     private static let failuresMax = 20
-    /// How long to listen while it waits for nothing.
+    /// How long the tail listens for notices while no offset is awaited.
     private static let idle = Duration.milliseconds(250)
-    /// The longer no end has moved, the less often it looks around, down to once in this time.
+    /// The longest pause between two checks of all partitions. The pause grows while no end moves.
     private static let quiet = Duration.seconds(1)
 
     init(_ log: KafkaLog) {
@@ -36,7 +37,8 @@ final class KafkaWatch: @unchecked Sendable {
         metadataClient = log.metadataClient
     }
 
-    /// - Returns: how long to listen for more.
+    /// Takes newly reported appends, and asks the brokers if that is due. Returns how long the tail should listen for
+    /// more notices.
     func look(_ appended: [TopicPartition: Int64]) -> Duration {
         if !appended.isEmpty {
             quietSince = .now

@@ -63,7 +63,7 @@ final class KafkaWriter: LogWriter {
                     defer { state.waiters = [] }
                     return state.waiters
                 }
-                // They share a failure, too. If each tried in turn, the last would wait for all the time-outs.
+                // The waiters share a failure too. If each tried in turn, the last would wait for all the time-outs.
                 for waiter in waiters { waiter.resume(returning: result) }
                 return try result.get()
             case .wait:
@@ -79,7 +79,9 @@ final class KafkaWriter: LogWriter {
         }
     }
 
-    /// A producer numbers its records in each partition. A new topic with the same name would refuse these numbers.
+    /// Replaces the producer if a topic was made again since the producer wrote to it, or if it has written too many
+    /// topics. A producer numbers its records in each partition, and a new topic with the same name would refuse these
+    /// numbers.
     private func replaceProducer(ifNeededFor appends: [PartitionAppend]) {
         let incarnations: [String: Int] = Dictionary(
             appends.map { ($0.partition.topic, log.incarnation(of: $0.partition.topic)) }

@@ -2,14 +2,15 @@ internal import CRdkafka
 
 /// The header by which a record in Kafka keeps its position in the order of its writer's appends.
 ///
-/// Brokers give each partition of an append a time of its own, and know nothing of places. So the records of an append with a
-/// ``PartitionAppend/orderedAt`` carry that time, and their places. Readers take them for the append time and the place.
+/// Brokers give each partition of an append a time of its own, and know nothing of a record's *place*, its position in
+/// the request that brought it. So the records of an append with a ``PartitionAppend/orderedAt`` carry that time and
+/// their places in this header. Readers use them as the append time and the place.
 ///
 /// The value has the time in eight bytes, and then the place in four if the record has one. Both are little-endian. This is a
 /// stored format.
 struct OrderHeader {
     static let name: String = "dp"
-    /// What it adds to a record, with the lengths of its name and its value.
+    /// The most bytes that the header adds to a record, including the lengths of its name and its value.
     static let bytesMax: Int = 16
 
     /// The append time, in microseconds since 1970.
@@ -21,7 +22,7 @@ struct OrderHeader {
         self.place = place
     }
 
-    /// nil if the record has no such header.
+    /// Reads a record's header. Returns nil if the record has no valid one.
     init?(of message: UnsafePointer<rd_kafka_message_t>) {
         var headers: OpaquePointer?
         var start: UnsafeRawPointer?

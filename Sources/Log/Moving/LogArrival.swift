@@ -4,7 +4,7 @@ package struct LogArrival: Sendable {
     private let kafka: KafkaLog
     private let head: MovedLog.Head
 
-    /// - Parameter firstEpoch: above the epochs of all writers of the original.
+    /// - Parameter firstEpoch: a number above the epochs of all writers of the original log.
     package init(at location: LogLocation, identity: String, firstEpoch: Int64) async throws(LogError) {
         guard let log = try await location.open() as? KafkaLog, try await log.topics().isEmpty else {
             throw LogError(.topicExists, "\(location) has topics already; name a new prefix in Kafka")
@@ -14,7 +14,7 @@ package struct LogArrival: Sendable {
         try await kafka.register([("moved", "")])
     }
 
-    /// Adds a topic whose partitions go on at these offsets. `fill` passes on the bundles of one, in order.
+    /// Adds a topic whose partitions go on at the offsets `ends`. `fill` supplies one partition's bundles, in order.
     package func add(
         _ topic: String, ends: [Int64],
         _ fill: (TopicPartition, (RecordBundle) async throws -> Void) async throws -> Void

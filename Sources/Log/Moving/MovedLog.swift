@@ -1,6 +1,7 @@
 internal import Synchronization
 
-/// A log in Kafka that goes on from another log, with that one's offsets, times and identity.
+/// A log that was moved or restored to Kafka. It wraps a ``KafkaLog``, and keeps the original log's offsets, times and
+/// identity, so that snapshots and tokens stay valid.
 ///
 /// Kafka chooses offsets and times itself. So each partition begins with ``RecordBundle``s of the original's records, and the
 /// offsets behind these are shifted. See `docs/decisions/0106-moving-a-log.md`.
@@ -17,7 +18,7 @@ final class MovedLog: StoredLog {
 
         var shift: Int64 { end - count }
 
-        /// The offset in Kafka. For one in the bundles, it is the first behind them.
+        /// Converts an offset to Kafka's. An offset within the bundles gives the first offset behind them.
         func inKafka(_ offset: Int64) -> Int64 { max(offset, end) - shift }
     }
 
@@ -36,7 +37,7 @@ final class MovedLog: StoredLog {
         self.head = head
     }
 
-    /// nil for a log that has begun where it is.
+    /// Returns nil if the log was not moved, but has begun in this Kafka.
     convenience init?(_ kafka: KafkaLog) throws(LogError) {
         guard let words: [Substring] = kafka.register.withLock({ $0.values["moved"] })?.split(separator: " ") else {
             return nil
@@ -97,7 +98,8 @@ final class MovedLog: StoredLog {
         return try await bundle(place, of: partition).offsets
     }
 
-    /// The first bundle that is left and passes the test, which all later ones pass too. nil if there is none.
+    /// Finds the first remaining bundle that passes `test`, by binary search. All later bundles must pass it too.
+    /// Returns nil if there is none.
     private func search(_ partition: TopicPartition, _ start: Start, _ test: (Int64) async throws(LogError) -> Bool)
         async throws(LogError) -> Int64?
     {

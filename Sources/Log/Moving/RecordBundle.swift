@@ -1,7 +1,9 @@
-/// Consecutive batches of one partition with their offsets and times, as one value. This is a stored format.
+/// Consecutive batches of one partition, with their offsets and times, encoded as one value. Kafka assigns offsets and
+/// times itself, so backups of a log in Kafka and a ``MovedLog`` keep the original ones in bundles. This is a stored
+/// format.
 ///
-/// It has the first offset and the end. Then each batch has its offset, count, time and size, and its ``BatchCodec`` bytes. Numbers
-/// have 8 bytes, and are little-endian.
+/// A bundle begins with its first offset and its end. Then each batch has its offset, count, time and size, and its
+/// ``BatchCodec`` bytes. Numbers have 8 bytes, and are little-endian.
 package struct RecordBundle: Sendable {
     package let bytes: [UInt8]
     package let offsets: Range<Int64>

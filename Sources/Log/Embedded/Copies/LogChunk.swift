@@ -1,14 +1,19 @@
 import Binary
 internal import CXXHash
 
-/// Consecutive records of one partition, or consecutive stored answers. This is a stored format.
+// The units in which an embedded log is backed up and copied. A `LogChunk` holds encoded rows of the log's SQLite
+// tables, and a `LogSpan` says which records such a chunk covers.
+
+/// A range of consecutive records of one partition, or of the stored answers to idempotent appends. This is a stored
+/// format.
 package struct LogSpan: Sendable, Hashable, Codable {
     /// The topic's id in the log. 0 stands for the answers, whose ids are the offsets.
     var topic: Int64
     var partition: Int64
     var first: Int64
     var end: Int64
-    /// Tells its last row from the row that a restored log has at the same offset.
+    /// A fingerprint of the span's last row. It tells that row from a different one that a restored log has at the same
+    /// offset.
     var seal: Int64 = 0
 
     package var isEmpty: Bool { first >= end }
@@ -40,7 +45,7 @@ package struct LogChunk: Sendable {
 
     package init(bytes: [UInt8] = []) { self.bytes = bytes }
 
-    /// 32 hexadecimal digits that follow from the bytes.
+    /// Returns a hash of the bytes, as 32 hexadecimal digits.
     package static func hash(_ bytes: [UInt8]) -> String {
         let hash = XXH3_128bits(bytes, bytes.count)
         return Hex.padded(UInt128(hash.high64) << 64 | UInt128(hash.low64), digits: 32)
@@ -73,7 +78,7 @@ package struct LogChunk: Sendable {
         withUnsafeBytes(of: number.littleEndian) { bytes += $0 }
     }
 
-    /// - Throws: `corrupt` if the bytes are no rows.
+    /// Calls `body` with each row, and throws `corrupt` if the bytes are not valid rows.
     func forEachRow(_ body: (Table, [SQLiteValue]) throws(LogError) -> Void) throws(LogError) {
         let damage = LogError(.corrupt, "it is damaged")
         var rest = bytes[...]
@@ -97,7 +102,7 @@ package struct LogChunk: Sendable {
         }
     }
 
-    /// Checks that it has all records of the span, and that each matches its checksum.
+    /// Checks that the chunk has all records of the span, and that each batch matches its checksum.
     package func check(_ span: LogSpan) throws(LogError) {
         guard !span.isAnswers else { return try forEachRow { _, _ in } }
         var next = span.first
@@ -112,12 +117,12 @@ package struct LogChunk: Sendable {
 }
 
 extension SQLiteValue {
-    /// 0 for other kinds, as in SQLite.
+    /// The integer, or 0 for a value of another kind.
     var integer: Int64 { if case .integer(let number) = self { number } else { 0 } }
 }
 
 extension LogScan.Batch {
-    /// nil if the values are of another table.
+    /// Makes a batch of a row's values. Returns nil if the row is from another table.
     init?(_ values: [SQLiteValue]) {
         guard values.count == 6, case .blob(let content) = values[5] else { return nil }
         let place = BatchCodec.Location(

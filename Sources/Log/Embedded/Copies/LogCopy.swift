@@ -3,8 +3,8 @@ import Glibc
 /// Builds a complete embedded log from the ``LogChunk``s of another log, with the same identity. The copy appears in
 /// its folder only when it is published, so no node can start on a partial copy.
 package final class LogCopy {
-    /// Topics of Dataprism itself begin with this. They are trimmed while a node runs. They are small, so they are
-    /// copied at once.
+    /// The prefix of Dataprism's own topics. These are trimmed while a node runs, but they are small, so a copy takes
+    /// them all at one moment.
     static let ownPrefix = "_dataprism."
 
     package let directory: String
@@ -23,7 +23,7 @@ package final class LogCopy {
         guard descriptor >= 0 else { throw Self.failure("making \(path)") }
         close(descriptor)
         connection = try SQLiteConnection(path: path, isReader: false)
-        // Nobody reads it before it is complete. Then it is synced as a whole.
+        // Nobody reads the copy before it is complete, and it is then synced as a whole. So it needs no journal.
         for setting in [
             "page_size = \(EmbeddedLog.pageBytes)", SQLiteConnection.shrinking, "journal_mode = OFF",
             "synchronous = OFF",
@@ -58,7 +58,8 @@ package final class LogCopy {
         }
     }
 
-    /// Makes the copy the log of that moment. It must have got all chunks that the cut needs.
+    /// Completes the copy as the log was at the moment of `cut`, and gives the file its final name. All chunks that
+    /// `cut` needs must have been added.
     package func publish(_ cut: LogImage) throws(LogError) {
         try add(cut.head)
         // Records that a retention has deleted must not stay in free pages.
@@ -105,7 +106,8 @@ package final class LogCopy {
 }
 
 extension LogImage {
-    /// A new log whose partitions begin at these offsets. Its writers go on behind these numbers.
+    /// Makes the image of a new log whose partitions begin at `offsets`. The epochs of its writers continue from
+    /// `writers`.
     ///
     /// - Parameter records: the records of some of Dataprism's own topics, and their append time.
     package init(

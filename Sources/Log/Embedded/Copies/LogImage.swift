@@ -1,12 +1,12 @@
-/// An embedded log at one moment, without the records of users. Records never change, so these can be copied before
-/// or after that moment.
+/// An embedded log at one moment, without users' records. It fixes the moment that a backup or a copy shows. Records
+/// never change, so users' records can be copied before or after that moment.
 package struct LogImage: Sendable {
     /// Topics, offsets, writers, and all records of Dataprism's own topics.
     package let head: LogChunk
     package private(set) var outline = LogOutline()
     /// The records and answers that the head leaves out.
     private(set) var spans: [LogSpan] = []
-    /// 0 if the log has none yet.
+    /// The log's identity, or 0 if it has none yet.
     private(set) var identityNumber: Int64 = 0
     private(set) var names: [Int64: String] = [:]
 
@@ -15,7 +15,7 @@ package struct LogImage: Sendable {
     /// How many records all topics have.
     package var records: Int64 { outline.bounds.values.reduce(0) { $0 + $1.end - $1.earliest } }
 
-    /// - Throws: `corrupt`.
+    /// Decodes an image from its head, and throws `corrupt` if that is damaged.
     package init(head: LogChunk) throws(LogError) {
         self.head = head
         try head.forEachRow { table, values throws(LogError) in
@@ -48,7 +48,8 @@ package struct LogImage: Sendable {
         TopicPartition(names[span.topic] ?? "stored answers", Int(span.partition))
     }
 
-    /// Sorts out the spans of a copy: those that belong to this moment, in order, and what it still lacks.
+    /// Compares the spans that a copy has with this image. Returns the copied spans that the image needs, in order, and
+    /// the spans that the copy still lacks.
     package func compare(_ copied: some Sequence<LogSpan>) -> (needed: [LogSpan], lacking: [LogSpan]) {
         let copied = Dictionary(grouping: copied, by: \.key)
         var (needed, lacking): ([LogSpan], [LogSpan]) = ([], [])

@@ -1,7 +1,8 @@
 /// Reads an embedded log for a copy, while nodes append to it and delete from it.
 ///
-/// A copy goes in rounds. Each takes a ``LogImage`` and copies what the copy lacks of it. If records are deleted before
-/// they are copied, the next cut no longer has them. So nobody has to wait for a copy, and each round is shorter.
+/// A copy is made in rounds. Each round takes a ``LogImage`` (a *cut*), and copies the records of that image that the
+/// copy still lacks. If records are deleted before they are copied, the next image no longer has them. So no node has
+/// to wait for a copy, and each round is shorter than the last.
 package final class LogSource {
     private let scan: LogScan
 
@@ -39,7 +40,8 @@ package final class LogSource {
     /// Whether an earlier copy of the span has this log's records.
     package func matches(_ span: LogSpan) throws(LogError) -> Bool { try seal(of: span) == span.seal }
 
-    /// Takes the first part off a span of the cut. nil if records of it were deleted since.
+    /// Reads the first chunk of `rest`, a span of the image, and shortens `rest`. Returns nil if some of its records
+    /// were deleted since the image was taken.
     package func take(from rest: inout LogSpan, of cut: LogImage) throws(LogError) -> (span: LogSpan, chunk: LogChunk)?
     {
         var span = rest
