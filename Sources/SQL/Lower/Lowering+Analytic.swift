@@ -1,6 +1,8 @@
 internal import Dataflow
 
-/// Lowers operators with one input: functions that return sets, sessions, window functions and filters by the clock.
+/// Turns the ``Analytic`` steps of a plan into dataflow operators: functions that return sets, sessions, window
+/// functions and filters by the clock. For each step it also works out which keys and event times still hold, and when
+/// the operator's state can be deleted.
 extension Lowering {
     func analytic(_ input: Lowered, _ analytic: Analytic) throws(Failure) -> Lowered {
         switch analytic {
@@ -20,8 +22,8 @@ extension Lowering {
     func expand(_ input: Lowered, _ expand: OperatorKind.Expand) -> Lowered {
         var result = input
         result.types = Analytic.expand(expand).types(input.types)
-        // One row becomes several, so keys are no longer unique. But of a time's spans, the filter above shows only one
-        // at a time.
+        // One row becomes several, so keys are no longer unique. The clock functions are an exception, because the
+        // filter after them shows only one of a row's spans at a time.
         if !expand.functions.allSatisfy({ $0.key.hasPrefix("clock_") }) { result.keys = [] }
         var titles: [String] = []
         for call in expand.functions {
@@ -44,8 +46,8 @@ extension Lowering {
         return result
     }
 
-    /// If windows hop over event time, they carry it. The last time of the window that starts at *s* is *s* + size − 1
-    /// µs.
+    /// Notes that the bounds of hopping windows carry event time if the windows' time does. The last time of the window
+    /// that starts at *s* is *s* + size − 1 µs.
     private func hopProofs(_ call: OperatorKind.Expand.Call, _ input: Lowered, _ result: inout Lowered) {
         guard case .literal(.interval(let size), _) = call.arguments[2],
             let (proof, _) = EventTimeProof.derive(call.arguments[0], from: input)
@@ -100,7 +102,7 @@ extension Lowering {
     private func over(_ unplaced: Lowered, _ over: OperatorKind.Over) -> Lowered {
         let input = placed(unplaced, by: over.partitionBy)
         var over = over
-        // Without an event time, the distance is of no use.
+        // The distance of a lag or lead is of use only if the input has an event time.
         for (place, call) in over.calls.enumerated()
         where [.lag, .lead].contains(call.function) && call.arguments.count > 1 && !input.eventTimes.isEmpty {
             guard case .integer(let rows)? = constant(call.arguments[1], of: input.id), rows >= 0 else { continue }

@@ -1,8 +1,11 @@
 internal import Dataflow
 
-/// Rule: in a view, a join that would compare a row with all of its key is done in another way, if one is known.
+/// Replaces a view's join by a cheaper form, if the join would compare each changed row with all rows of its key. It
+/// tries ``AlternativeJoin``, ``ArrayJoin`` and ``ExtremePartner``, and takes the result only if that keeps what was
+/// proved of the written join's rows.
 extension Lowering {
-    /// `plain` is the join as it is written, of the sides `first` and `second`. nil if that is the best way.
+    /// Returns the cheaper form of a join, or nil if the written one is the best. `plain` is the join as it is written,
+    /// over the lowered sides `first` and `second`.
     func cheaper(
         _ left: Plan, _ right: Plan, _ join: Plan.Join, over first: Lowered, _ second: Lowered, than plain: Lowered
     ) throws(Failure) -> Lowered? {
@@ -30,7 +33,7 @@ extension Lowering {
                 ?? ExtremePartner.apply(own, other, join)
         else { return nil }
         var result: Lowered = try lower(rewritten: plan)
-        // Sinks and further views may rely on that, and on the windows that it joins by.
+        // Sinks and further views may rely on the join's staying append-only, and on the windows that it joins by.
         let windows: [EventTimeColumn] = plain.eventTimes.filter {
             join.leftKeys.contains($0.column) || join.rightKeys.contains($0.column - first.types.count)
         }

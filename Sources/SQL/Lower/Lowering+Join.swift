@@ -1,6 +1,7 @@
 internal import Dataflow
 
-/// Lowers joins: where their sides meet, when their state can be deleted, and what is known about their rows.
+/// Turns a join of a plan into dataflow operators. It brings matching rows of both sides to the same worker, finds out
+/// when the join's state can be deleted, and derives the keys and event times of the joined rows.
 extension Lowering {
     /// `isOneRow` says whether each side has at most one row. `isConstant` says whether all its rows come in the first
     /// epoch. `isLeftSmaller` says whether the left side probably has fewer rows.

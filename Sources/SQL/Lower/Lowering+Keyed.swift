@@ -1,12 +1,13 @@
 internal import Dataflow
 
-/// Operators that keep state by key.
+/// Turns the aggregates and top-n steps of a plan into dataflow operators. Both keep state by key, so each key's rows
+/// must meet on one worker, and a key's state can be deleted once its event time has passed.
 extension Lowering {
     // MARK: aggregate
 
     func aggregate(_ input: Lowered, _ groupBy: [Int], _ given: [AggregateCall]) -> Lowered {
         var calls: [AggregateCall] = given
-        // Where rows can go, each cell must count its own.
+        // If rows can be retracted, each cell of a sketch must count its own rows.
         for index in calls.indices where calls[index].function == .sketchCells && !input.isAppendOnly {
             calls[index].function = .count
             calls[index].isDistinct = true
@@ -20,7 +21,7 @@ extension Lowering {
         return aggregated(exchange(input, groupBy, combine: combine), groupBy, calls)
     }
 
-    /// The rows with columns that say where they are; nil if nothing does.
+    /// Returns the rows together with the columns that say on which worker they are. nil if there are no such columns.
     private func withPlace(_ input: Lowered) -> (rows: Lowered, place: [Int])? {
         if case .keyed(let lists) = input.placement { return lists.first.map { (input, $0) } }
         return input.unplaced.flatMap { $0.id == input.id ? $0.keep() : nil }

@@ -1,6 +1,8 @@
 internal import Dataflow
 
-/// Rule: in a view, a join of many inputs keeps only indexes of them. See `docs/decisions/0101-multiway-joins.md`.
+/// Lowers a view's join of many inputs so that it stores only indexes of the inputs, and no intermediate results. The
+/// changes of each input take a *path* of their own, on which they look up their partners in the other inputs' indexes.
+/// See `docs/decisions/0101-multiway-joins.md`.
 extension Lowering {
     func joinTree(_ plan: Plan) throws(Failure) -> JoinTree {
         func below(_ input: Plan) throws(Failure) -> JoinTree {
@@ -21,7 +23,7 @@ extension Lowering {
             return JoinTree(try lower(plan), table: leaf)
         case .filter(let input, _), .project(let input, _):
             var tree: JoinTree = try below(input)
-            // Each path computes them again, so they must be cheap and unable to fail.
+            // Each path computes these expressions again, so they must be cheap and unable to fail.
             guard tree.inputs.count > 1 || tree.inputs[0].table != nil,
                 plan.expressions.allSatisfy({
                     !$0.mayFail
@@ -36,7 +38,8 @@ extension Lowering {
         }
     }
 
-    /// Other joins keep less than an index would, or find their partners by order.
+    /// Whether a join can be replaced by look-ups in indexes. Other joins keep less state than an index would, or find
+    /// their partners by order.
     private static func suitsIndexes(
         _ left: Plan, _ right: Plan, _ join: Plan.Join, _ first: Lowered, _ second: Lowered
     ) -> Bool {
@@ -51,7 +54,8 @@ extension Lowering {
             } != false
     }
 
-    /// Two tables have no intermediate rows. Their indexes pay only if views share them.
+    /// Whether the multiway form is better than the plain joins. A join of two tables has no intermediate rows, so
+    /// their indexes pay only if views share them.
     private func pays(_ tree: JoinTree) -> Bool {
         guard tree.inputs.count > 1, catalog.startOrder?.joinsPlainly != true else { return false }
         // A new version goes on with the state of the old one.
@@ -106,15 +110,16 @@ private struct JoinPath {
     private let tree: JoinTree
     private let lowering: Lowering
     private var current: Lowered
-    /// What its columns are. nil for one that is of no more use.
+    /// The value that each column of `current` holds. nil for a column that is of no more use.
     private var values: [Expression?]
     private var conditions: [Expression]
-    /// What the steps to come and the result read.
+    /// The values that each remaining step reads, followed by those of the result.
     private var uses: [[Expression]]
     private var isFirst: Bool = true
-    /// The columns with the key of an input that may be missing. They have it also while the row is.
+    /// The columns that hold the key of an input whose row may be missing. They hold the key even while the row is
+    /// missing.
     private var missingKey: [Expression: Int] = [:]
-    /// What the rows lie by after the last step.
+    /// The values by which the rows are placed on workers after the last step.
     private(set) var place: [Expression] = []
 
     init(
@@ -145,7 +150,8 @@ private struct JoinPath {
         .call("=(\(first.type.name),\(first.type.name))", [first, second], type: .boolean)
     }
 
-    /// A row that comes takes the place of NULLs, and one that goes leaves them.
+    /// Makes the changes of an outer join's optional input also change the rows with NULLs. An added row takes the
+    /// place of the NULLs, and a removed row brings them back.
     private mutating func addMissingRows(key: [Expression]) {
         let kept: [Expression] = live
         let nulls: [Expression] = kept.map { .literal(.null, type: $0.type) }
@@ -160,7 +166,7 @@ private struct JoinPath {
 
     private var read: Set<Int> { Set((uses.joined() + conditions).flatMap(\.columnsUsed)) }
 
-    /// The columns that it has, and still needs.
+    /// The columns that the path has and still needs.
     private var live: [Expression] {
         let read: Set<Int> = read
         return values.compactMap(\.self).filter { $0.columnIndex.map(read.contains) == true }
@@ -201,7 +207,7 @@ private struct JoinPath {
         let primary: [Expression] = input.tableKey.map { tree.column(input.first + $0) }
         let wanted: [Expression] = input.columns.filter { input.table == nil || read.contains($0) }.map(tree.column)
         if input.table != nil, keys.map(\.own) != primary {
-            // It has nothing but keys, so all views can share it.
+            // This index holds nothing but keys, so all views can share it.
             lookUp(primary, of: step, by: keys, seesChanges)
             keys = wanted.allSatisfy(values.contains) ? [] : primary.map { ($0, $0) }
         }
@@ -243,7 +249,7 @@ private struct JoinPath {
 }
 
 extension [Expression] {
-    /// Adds the value if it is missing.
+    /// Returns the index of the value, and appends the value first if it is missing.
     mutating func place(of value: Expression) -> Int {
         if let index: Int = firstIndex(of: value) { return index }
         append(value)

@@ -1,5 +1,8 @@
 internal import Dataflow
 
+// Plans the steps that keep a state for each key and take their rows in the order of time: a plug-in's processor, and
+// MATCH_RECOGNIZE. This file creates their operator, and fixes the order of rows that have the same time.
+
 extension Lowering {
     /// In a view, a processor follows the watermark of its time column.
     func process(_ unplaced: Lowered, _ written: OperatorKind.Process) throws(Failure) -> Lowered {
@@ -43,8 +46,8 @@ extension Lowering {
 }
 
 extension ArrivalOrder {
-    /// A processor takes rows of the same time in the order in which they came. Its own are ordered by time, by key,
-    /// and as it gave them.
+    /// Orders a processor's input and output. It takes rows of the same time in the order in which they came. Its
+    /// results are ordered by time, by key, and then as it gave them.
     func process(_ input: Plan, _ process: OperatorKind.Process) -> Ordered {
         let rows: Ordered = ordered(input)
         guard case .process(var moved) = Analytic.process(process).mappingColumns({ rows.place[$0] }) else {

@@ -1,7 +1,11 @@
 internal import Dataflow
 
+// Turns WITH RECURSIVE in a view into a dataflow operator. The operators of the recursive step become a small graph
+// inside one recursion operator, which runs on a single worker.
+
 extension Lowering {
-    /// The step is lowered like any plan. Its operators that depend on the recursion's rows then move into one.
+    /// Lowers a recursion. The step is first lowered like any plan. Those of its operators that depend on the
+    /// recursion's rows then move into the recursion operator.
     func recursion(_ base: Plan, _ step: Plan, _ spec: Analytic.Recursion) throws(Failure) -> Lowered {
         let start: Lowered = try lower(base)
         let first: Lowered = exchange(project(start, start.columns.dropLast()), [])
@@ -54,7 +58,7 @@ extension Lowering {
         return project(rows, rows.columns + [.literal(.null, type: .bigint)])
     }
 
-    /// All on the ways from a node of this kind to `last`, in order.
+    /// Returns all nodes on the paths from a node of this kind to `last`, in order.
     private func nodes(from kind: OperatorKind, to last: OperatorID) -> [GraphNode] {
         var before: Set<OperatorID> = [last]
         for node in nodes.reversed() where before.contains(node.id) { before.formUnion(node.inputs) }

@@ -1,15 +1,17 @@
 internal import Dataflow
 
-/// Finds the steps of a finished plan that keep a stream with event time for ever, and says why.
+/// Warns the user about a view whose state grows without end. It finds the steps of a lowered plan that keep the rows
+/// of a stream with event time for ever, and says why they cannot delete them.
 extension Lowering {
-    /// What reaches a node of the rows of a table with an event time.
+    /// The state in which the rows of a table with an event time reach a node.
     private enum Stream {
         case timed
         /// The rows no longer carry an event time. The text names the step that lost it.
         case lost(String)
     }
 
-    /// It adds the reasons to EXPLAIN. State that is no more than the view's own rows gets no notice.
+    /// Returns the warnings for a view, and adds their reasons to EXPLAIN. State that is no larger than the view's own
+    /// rows gets no warning.
     func noticesOfEndlessState(in view: String) -> [String] {
         var streams: [OperatorID: Stream] = [:]
         var notices: [String] = []
@@ -58,7 +60,8 @@ extension Lowering {
         return found.values.sorted { $0.id.rawValue < $1.id.rawValue }
     }
 
-    /// What a notice calls a step with state, and why that state does not end. nil for a step without.
+    /// Returns what a notice calls a step, and why the step's state is never deleted. The reason is nil if the state is
+    /// deleted, and the result is nil for a step that needs no notice.
     private func keeper(_ node: GraphNode, inputsAreTimed: [Bool]) -> (step: String, reason: String?)? {
         let noWindow: String = "is an event time or a window"
         switch node.kind {

@@ -1,6 +1,8 @@
 internal import Dataflow
 
-/// Lowers ASOF joins, and filters by the watermark.
+/// Turns the steps of a plan that depend on time into dataflow operators: ASOF joins, `FOR SYSTEM_TIME AS OF` look-ups,
+/// and *gates*. A gate is a filter by the watermark, which holds rows back until their time has passed, or removes them
+/// once they are too old.
 extension Lowering {
     func asOf(_ first: Lowered, _ second: Lowered, _ written: OperatorKind.AsOf) throws(Failure) -> Lowered {
         var join: OperatorKind.AsOf = written
@@ -34,7 +36,8 @@ extension Lowering {
             windowBounds: left.windowBounds.intersection(times.map(\.column)), keys: left.keys)
     }
 
-    /// A row's partner is final when the row comes, once the table is loaded. So all that is known of the left rows stays true.
+    /// Lowers a join that looks up each event's partner once. The partner is final when the event comes, once the table
+    /// is loaded. So all that is known of the left rows stays true.
     private func lookup(_ events: Lowered, _ right: Lowered, _ written: OperatorKind.AsOf) -> Lowered {
         var join: OperatorKind.AsOf = written
         var awaited: Set<RelationID> = [.appendTimes]
@@ -109,7 +112,8 @@ extension Lowering {
         }
     }
 
-    /// The operators of other views that the rows of new lookups pass. Their state would come before the versions do.
+    /// The operators of other views that the rows of new look-ups pass. Their state would reach a look-up before the
+    /// table's versions do.
     var sharedBeforeLookups: Set<OperatorID> {
         var open: [OperatorID] = nodes.filter(\.kind.isLookup).map { $0.inputs[0] }
         var seen: Set<OperatorID> = []
@@ -186,7 +190,8 @@ extension Lowering {
         return node(.broadcast, [marks], types, "Broadcast to all workers")
     }
 
-    /// Filters rows by the earliest of some moments. These are then all that is known of the rows' times.
+    /// Adds a gate that filters rows by the earliest of some moments. These moments are then all that is known of the
+    /// rows' times.
     func gate(_ kind: OperatorKind.Gate.Kind, _ input: Lowered, _ moments: [EventTimeColumn]) -> Lowered {
         let tables: [RelationID] = Set(moments.flatMap(\.sources)).sorted()
         let all: OperatorID = watermark(of: tables)

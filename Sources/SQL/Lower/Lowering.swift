@@ -22,14 +22,14 @@ final class Lowering {
     private(set) var plans: [OperatorID: Plan] = [:]
     /// What is proved of the rows of a view's operators.
     private(set) var claims: [OperatorID: RowClaims] = [:]
-    /// The view's option.
+    /// The most levels that a recursion may have, which is an option of the view.
     var recursionLimit: Int = ViewOptions.standardRecursionLimit
     /// The nodes of the step of each recursion, in order. Only EXPLAIN needs them.
     var steps: [OperatorID: [OperatorID]] = [:]
     var nextID: Int
     /// Whether an expression of a view uses the clock in a place where it cannot.
     private(set) var usesClock = false
-    /// Why one change may cost a view as much as all its rows do.
+    /// The reasons why one change may cost the view as much as all its rows do.
     var costs: [String] = []
     /// Why joins that compare event times keep rows for ever.
     private(set) var keepings: [OperatorID: String] = [:]
@@ -39,9 +39,9 @@ final class Lowering {
     /// How many operations lie between the one that is being lowered and the result.
     private var depth: Int = 0
     private var standIns: [OperatorID: Lowered] = [:]
-    /// Set within ``lower(rewritten:)``.
+    /// Whether ``lower(rewritten:)`` is running.
     var isRewriting: Bool = false
-    /// Nodes deployed before: an equal one that keeps state is read instead of made again.
+    /// The nodes that were deployed before. An equal node that keeps state is shared instead of made again.
     private var deployed = KnownNodes()
 
     /// The operators of a view come after those of the catalog. With `unshared`, it may read all others (``ImportPlan``).
@@ -232,7 +232,7 @@ final class Lowering {
         return result
     }
 
-    /// The input itself, if these are its columns.
+    /// Projects the input to these values. Returns the input itself if they are just its columns.
     func projected(_ input: Lowered, _ values: [Expression]) -> Lowered {
         values == input.columns ? input : project(input, values)
     }
@@ -269,7 +269,7 @@ final class Lowering {
         if placement == .anywhere, case .keyed(let lists) = input.placement, let list = lists.first {
             result.unplaced = (
                 id,
-                // The stand-ins keep such results.
+                // `standIns` keeps such results, so a strong reference would be a cycle.
                 { [unowned self] in
                     let place = list.map { Expression.column($0, type: input.types[$0]) }
                     return (project(input, expressions + place), Array(types.count..<types.count + list.count))

@@ -1,6 +1,7 @@
 package import Dataflow
 
-/// Describes deployed operators in SQL. They have no names for their columns, so it follows these from the tables.
+/// Describes deployed operators as fragments of SQL, for EXPLAIN and TRACE. Operators have no names for their columns,
+/// so this type derives the names by following the columns from the tables.
 package struct OperatorText {
     private let catalog: Catalog
     private let nodes: [OperatorID: GraphNode]
@@ -69,7 +70,7 @@ package struct OperatorText {
             parts = clause("PARTITION BY", over.partitionBy) + order(over.orderBy)
         case .exchange(let key, _), .upsert(let key, _): parts = [Self.list(key, all)]
         case .expand(let expand): parts = [expand.functions.map { Self.text($0, all) }.joined(separator: ", ")]
-        // Its conditions are over the matched rows, and not over its input.
+        // The conditions of a pattern refer to the matched rows, and not to the operator's input.
         case .process: parts = []
         default: parts = [node.kind.expressions.map { ExpressionText.describe($0, all) }.joined(separator: ", ")]
         }

@@ -1,13 +1,14 @@
 internal import Dataflow
 
-/// Rule: windows that overlap share their work by panes. A pane is the time between two bounds of windows, so all its rows
-/// are in the same windows. Rows are reduced by pane, and only the results are copied to their windows.
+/// Makes aggregates over overlapping windows cheap, by sharing their work through panes. A *pane* is the time between
+/// two bounds of windows, so all its rows are in the same windows. Rows are reduced by pane, and only the results are
+/// copied to their windows.
 ///
-/// - Counts, sums, averages, minima and maxima are combined in each batch. For other calls, equal rows are.
-/// - A distinct value is reduced to the panes that decide which windows have it: see ``counts(of:keys:)``.
+/// Counts, sums, averages, minima and maxima are combined in each batch. For other calls, equal rows are combined. A
+/// distinct value is reduced to the panes that decide which windows have it: see ``counts(of:keys:)``.
 struct OverlappingWindows {
     var input: Plan
-    /// Over the input's columns.
+    /// The time that assigns a row to its windows, as an expression over the input's columns.
     var time: Expression
     /// The aggregate's columns, over those of the input and the two bounds of a window. None reads both.
     var columns: [Expression]
@@ -18,7 +19,7 @@ struct OverlappingWindows {
     /// With fewer windows for each row, it costs less to count distinct values in each.
     private static let windowsMin: Int64 = 4
 
-    /// nil if the plan has another form.
+    /// Recognises a plan that gives rows their overlapping windows. Returns nil if the plan has another form.
     init?(_ plan: Plan) {
         switch plan {
         case .shared(let input, _): self.init(input)
@@ -63,7 +64,8 @@ struct OverlappingWindows {
     /// Whether a column is the same in all windows of a row.
     func isOfRow(_ column: Int) -> Bool { columns[column].columnsUsed.allSatisfy { $0 < input.types.count } }
 
-    /// A column that is not, over rows in which a window's bounds begin at `start`.
+    /// Returns the value of a column that depends on the window, over rows in which the window's bounds begin at column
+    /// `start`.
     func value(_ column: Int, boundsAt start: Int) -> Expression {
         columns[column].mappingColumns { $0 - input.types.count + start }
     }

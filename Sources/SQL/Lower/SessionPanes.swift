@@ -1,8 +1,9 @@
 internal import Dataflow
 
-/// Rule: if only aggregates over whole sessions read rows that are never removed, rows of one pane are combined on
-/// their way to the session's worker (``RowCombining``). The combined row has the first and the last of their times. A
-/// pane is as long as the gap, so all its rows are in one session.
+/// Reduces the rows that a view sends to the worker of a session window. A *pane* is a fixed span of time as long as
+/// the session's gap, so all its rows are in one session. If only aggregates over whole sessions read rows that are
+/// never removed, the rows of one pane are combined on their way (``RowCombining``). The combined row has the first and
+/// the last of their times.
 enum SessionPanes {
     /// The parts of an aggregate over sessions.
     struct Parts {

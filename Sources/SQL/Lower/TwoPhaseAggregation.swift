@@ -1,13 +1,14 @@
 internal import Dataflow
 
-/// Rule: if groups are just windows, or there is no GROUP BY, there are few groups. So each worker first aggregates its
-/// own rows and sends only the results.
+/// Splits an aggregate with few groups into two phases: each worker first aggregates its own rows, and sends only the
+/// results. This applies if the groups are just windows, or if there is no GROUP BY. Otherwise, all rows of a window
+/// would go to the one worker that owns it.
 ///
-/// Otherwise, all rows of a window would go to the one worker that owns it. Only sums of integers can be split like
-/// this. Other sums must see all rows together, because of rounding and overflow.
+/// Of the sums, only those of integers can be split like this. Other sums must see all rows together, because of
+/// rounding and overflow.
 ///
-/// Rows that may be taken back are grouped apart by the vnodes that they lie by: then a snapshot's groups can go where
-/// their rows go.
+/// Rows that may be retracted are grouped apart by the vnodes (hash buckets) that place them on workers. A snapshot's
+/// partial groups can then move together with their rows.
 enum TwoPhaseAggregation {
     private static let integers: Set<DataType> = [.smallint, .integer, .bigint]
 

@@ -8,7 +8,7 @@ enum AlternativeJoin {
     /// How many alternatives are allowed. Each keeps both sides again.
     private static let alternativesMax = 8
 
-    /// nil if there is no such `OR`.
+    /// Returns the rewritten join, or nil if its condition has no such `OR`.
     static func apply(_ left: Plan, _ right: Plan, _ join: Plan.Join) -> Plan? {
         var others = join.condition?.conjuncts ?? []
         let hasKey = { (condition: Expression) in

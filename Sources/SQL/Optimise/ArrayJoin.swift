@@ -1,6 +1,7 @@
 internal import Dataflow
 
-/// Rule: a join on `x = ANY (array)`, `&&`, `@>` or `<@` gets the arrays' elements as its key: see ``ArrayKeys``.
+/// An optimiser rule for a join on `x = ANY (array)`, `&&`, `@>` or `<@`. It expands the arrays and makes their
+/// elements the join's key, so that the join need not compare every pair of rows. See ``ArrayKeys``.
 enum ArrayJoin {
     /// The array that a condition compares of one side. It refers to the columns of a pair.
     private struct Operand {
@@ -8,13 +9,13 @@ enum ArrayJoin {
         var keys: ArrayKeys
     }
 
-    /// The join has no keys yet. nil if it has no such condition.
+    /// Rewrites a join that has no keys yet. Returns nil if the join has no such condition.
     static func apply(_ left: Plan, _ right: Plan, _ join: Plan.Join) -> Plan? {
         let width: Int = left.types.count
         let conditions: [Expression] = join.condition?.conjuncts ?? []
         guard join.kind != .full, let place: Int = conditions.firstIndex(where: { operands(of: $0, width) != nil }),
             let (first, second) = operands(of: conditions[place], width),
-            // An earlier condition may protect it.
+            // An earlier condition may guard against an error in the arrays.
             place == 0 || !mayFail(first.array) && !mayFail(second.array)
         else { return nil }
         let pairs: Plan = pairs(left, right, conditions, place, first, second)
@@ -39,7 +40,7 @@ enum ArrayJoin {
         return elements.contains { $0.mayFail || $0.type.element != nil }
     }
 
-    /// The left and the right one.
+    /// Returns the left and the right array that a condition compares, or nil for other conditions.
     private static func operands(of condition: Expression, _ width: Int) -> (Operand, Operand)? {
         guard case .call(let key, var values, _) = condition, values.count == 2, let element = values[1].type.element,
             values.allSatisfy(\.readsRowAlone), !condition.isVolatile, !condition.readsClock

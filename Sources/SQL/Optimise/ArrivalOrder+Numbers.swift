@@ -1,6 +1,7 @@
 internal import Dataflow
 
-/// Operators that number rows: top-n and windows.
+/// The part of ``ArrivalOrder`` for top-n steps and window functions, which number their rows. It breaks the ties of
+/// their written order by the order in which the rows arrived, so that their results are the same in every run.
 extension ArrivalOrder {
     /// A top-n or a window over its input. Its order is kept afterwards only with `isOrdered`. Below another window of
     /// the same query level, the order is that in which rows came, because windows do not affect each other's order.
@@ -76,7 +77,7 @@ extension ArrivalOrder {
         /// The input's previous columns, over the new input.
         var outputs: [Expression] = []
 
-        /// nil if the projection computes nothing that could wait.
+        /// Returns nil if the projection computes nothing that could be moved.
         init?(_ original: Plan, _ plan: Plan) {
             var windows: [Plan] = []
             var base = original

@@ -1,5 +1,8 @@
 internal import Dataflow
 
+/// Makes the results that depend on the order of rows repeatable, such as those of `row_number()`, `array_agg` and
+/// LIMIT. It rewrites a plan so that ties are broken by the order in which the rows arrived.
+///
 /// Rule: all expressions of one query level see rows in the same order: first the written one, then the order in which
 /// the rows came.
 ///

@@ -7,7 +7,7 @@ internal import Dataflow
 /// each row of b is matched with the windows of both ends, or once if they are the same. The condition itself is still
 /// checked.
 enum BandJoin {
-    /// nil if the condition has no such span.
+    /// Returns the rewritten join, or nil if its condition has no such span.
     static func apply(_ left: Plan, _ right: Plan, _ join: Plan.Join) -> Plan? {
         guard join.kind != .full else { return nil }
         let width = left.types.count

@@ -1,9 +1,10 @@
 internal import Dataflow
 
-/// Rule: in a view, each other comparison of the clock with a time of the row becomes a column.
+/// An optimiser rule for a view's comparisons of `now()` with a time of the row that are not plain filters, such as one
+/// in a select list. ``TemporalFilters`` handles the plain filters. Each remaining comparison becomes a column.
 ///
 /// The row is made once for each span of time in which the comparison keeps its result, and a filter by the clock shows
-/// one of them at a time. So a row changes only at the moments at which a comparison does.
+/// one of these copies at a time. So a row changes only at the moments at which a comparison does.
 enum ClockComparisons {
     /// Rewrites the expressions of the plan's top operation. Other uses of the clock stay, and are refused later.
     static func apply(_ plan: Plan) throws(Failure) -> Plan {
@@ -30,7 +31,7 @@ enum ClockComparisons {
         }
     }
 
-    /// A comparison becomes a column of the side that has its time.
+    /// Rewrites a join's condition. Each comparison becomes a column of the side that has its time.
     private static func join(_ first: Plan, _ second: Plan, _ written: Plan.Join) throws(Failure) -> Plan {
         var (left, right, join): (Plan, Plan, Plan.Join) = (first, second, written)
         let (width, count): (Int, Int) = (left.types.count, Plan.join(left, right, join).types.count)

@@ -1,9 +1,10 @@
 internal import Dataflow
 
-/// Rule: a condition on the clock gets its normal form, in which a time of the row is compared with a function of the clock
-/// alone. ``TemporalFilters`` and ``ClockComparisons`` read only that form.
+/// Rewrites a condition on `now()`, the clock, into a normal form, in which a time of the row is compared with a
+/// function of the clock alone. A view can then compute when each row's result will change. ``TemporalFilters`` and
+/// ``ClockComparisons`` read only that form.
 enum ClockForm {
-    /// Each choice doubles a comparison.
+    /// The limit on nested choices, because each choice doubles a comparison.
     private static let choicesMax: Int = 4
 
     static func normal(_ expression: Expression, choices: Int = 0) throws(Failure) -> Expression {
@@ -24,7 +25,7 @@ enum ClockForm {
             children: try expression.children.map { own throws(Failure) in try normal(own, choices: choices) })
     }
 
-    /// For a function of the clock alone.
+    /// Whether a function of the clock alone is never NULL.
     private static func isNeverNull(_ value: Expression) -> Bool {
         guard case .call = value else { return value.literalValue?.isNull == false }
         return value.children.allSatisfy(isNeverNull)
@@ -78,7 +79,7 @@ enum ClockForm {
         }
     }
 
-    /// The result, if the clock cancels out.
+    /// Returns the comparison without its dependence on the clock, if the clock cancels out. Otherwise nil.
     private static func constant(_ comparison: Expression) -> Expression? {
         let sides: [TimeSum] = comparison.children.compactMap { side in
             TimeSum(side.rewriting { $0.children.isEmpty && $0.readsClock ? .column(-1, type: $0.type) : nil })
@@ -135,7 +136,7 @@ enum ClockForm {
                 """)
         }
         if name == "-", place == 1 { next.symbol = Expression.mirrored[sides.symbol] ?? sides.symbol }
-        // What rounds the value without changing the result.
+        // The function that rounds the value without changing the comparison's result.
         let rounding: String? = ["<": "ceil", ">=": "ceil", "<=": "floor", ">": "floor"][sides.symbol]
         switch (name, operands.count) {
         case ("+", 2) where type.isNumeric: return try moved("a::numeric - b::numeric", withoutClock: "b::numeric")

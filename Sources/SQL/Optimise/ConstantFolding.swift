@@ -79,7 +79,7 @@ enum ConstantFolding {
         return foldAll(parameters.settled(expression))
     }
 
-    /// Like ``value(of:)``, but the expression may be volatile.
+    /// Like ``value(of:)``, but the expression may be volatile, as `random()` is.
     static func drawn(_ given: Expression) -> Result<Datum, RowError> {
         let expression: Expression = settled(given)
         guard !expression.readsClock else {

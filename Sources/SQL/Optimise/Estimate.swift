@@ -1,12 +1,13 @@
 internal import Dataflow
 
-/// Estimates how many rows a plan gives, from the statistics of the relations that it reads.
+/// Estimates how many rows a plan gives, from the statistics of the relations that it reads. ``JoinOrder`` compares
+/// these estimates to choose the order of joins.
 struct Estimate {
     private(set) var rows: Double
-    /// The rows of the largest of these.
+    /// The number of rows of the largest relation that the plan reads.
     private(set) var rowsRead: Double
     private var columns: [RowStatistics.Values?]
-    /// Some of its rows, while only filters and projections have met them.
+    /// A sample of the plan's rows. It is kept only through filters and projections.
     private var sample: Delta?
 
     /// nil if a relation has no statistics.
@@ -73,7 +74,8 @@ struct Estimate {
         return own
     }
 
-    /// How many of its rows a row of another side finds. Several keys are taken to name one row at least.
+    /// Estimates how many of the plan's rows one row of another side finds. Several keys together are taken to name at
+    /// least one row.
     func partners(_ keys: [(other: RowStatistics.Values?, own: Expression)]) -> Double {
         let shares: [Double] = keys.map { other, own in
             let both: [RowStatistics.Values] = [other, values(of: own)].compactMap(\.self)

@@ -1,9 +1,11 @@
 internal import Dataflow
 
-/// Rule: whether any right row of a key is greater than a left one, smaller or different, depends only on the greatest
-/// and the least. So a new row need not count its partners.
+/// An optimiser rule for `EXISTS` and `NOT EXISTS` with an inequality. Whether any right row of a key is greater than a
+/// left row, smaller or different, depends only on the greatest and the least right row. So the right side is reduced
+/// to these extremes, and a new row need not count its partners.
 enum ExtremePartner {
-    /// nil unless it is a semi or anti join with one such comparison, and no other condition.
+    /// Returns the rewritten join. nil unless it is a semi or anti join with one such comparison, and no other
+    /// condition.
     static func apply(_ left: Plan, _ right: Plan, _ join: Plan.Join) -> Plan? {
         let width: Int = left.types.count
         guard !join.kind.isWide, case .call(let key, let operands, _) = join.condition, operands.count == 2,

@@ -23,7 +23,7 @@ enum FilterPushdown {
         case .asOf(let left, let right, let join): return try push(conditions, left, right, join)
         case .repeated(let input): return .repeated(try push(conditions, into: input))
         case .shared(let input, true):
-            // Keys and indexes need these.
+            // Plain comparisons may pass a fence, because look-ups by keys and indexes need them.
             let (below, above) = split(conditions) { $0.onlyCompares && $0.columnsUsed.allSatisfy(input.isStored) }
             return .filtered(.shared(try push(below, into: input)), above)
         case .shared(let input, _): return .filtered(.shared(try push([], into: input)), conditions)

@@ -1,10 +1,11 @@
 internal import Dataflow
 
-/// Rule: a limit on the distance between two sides of a join gets a bound in normal form, `f(a) <= g(b) + distance`. All
-/// later rules and the join's own search read only that form.
+/// An optimiser rule that finds the limits which a join's condition puts on the distance between its two sides, however
+/// they are written. It adds each limit as a *bound* in the normal form `f(a) <= g(b) + distance`. All later rules and
+/// the join's own search read only that form.
 ///
 /// A bound only narrows the search. It is true for each pair that the written condition accepts, also with NaN and
-/// infinite values. The written condition stays behind it, and decides.
+/// infinite values. The written condition stays after it, and decides.
 enum JoinBounds {
     static func apply(_ plan: Plan) -> Plan {
         let plan: Plan = plan.with(inputs: plan.inputs.map(apply))
@@ -155,7 +156,8 @@ enum JoinBounds {
         return Array(ends.prefix(2))
     }
 
-    /// What holds for the greatest of two times on the lesser side holds for each, and likewise for the least on the other.
+    /// Splits a comparison that has the greatest of two times on its lesser side, or the least on its greater side,
+    /// into one comparison for each time. Both follow from the original.
     private static func withOperandsOfExtreme(_ comparison: Expression, over pairs: Plan) -> [Expression]? {
         guard let (less, more, _) = comparison.inequality else { return nil }
         var open: [(part: Expression, isLess: Bool)] = [(less, true), (more, false)]

@@ -19,7 +19,7 @@ enum JoinOrder {
             ?? ordered(all, plans, columns, conditions)
     }
 
-    /// Each relation is tried as the first.
+    /// Chooses the order by the statistics. Each of the first 32 relations is tried as the start.
     private static func ordered(
         _ all: [Int], by estimates: [Estimate], _ columns: [Range<Int>], _ conditions: [Expression]
     ) -> [Int] {

@@ -1,9 +1,10 @@
 internal import Dataflow
 
-/// Rule: what may fail, and what a join does not read, is computed behind the join.
+/// An optimiser rule that moves values which may fail, and which a join does not read, from before the join to after
+/// it.
 ///
 /// In a query, a row without a partner then causes no error, as in PostgreSQL. In a view, this is done where an outer
-/// join may leave a side out: a value that fails takes away the joined row alone. Below the join it would take away a
+/// join may leave a side out: a value that fails then removes only the joined row. Before the join it would remove a
 /// partner, and the other side's row would show as if it had none.
 struct LateValues {
     let mode: QueryBinder.Mode
@@ -17,7 +18,7 @@ struct LateValues {
         }
     }
 
-    /// The condition goes below what waits: a row that it lets go must not fail first.
+    /// Puts the condition before the postponed values, because a row that the condition rejects must not fail first.
     private static func filtered(_ input: Plan, _ condition: Expression) -> Plan {
         guard case .project(let inner, let outputs) = input, !outputs.contains(where: \.isVolatile) else {
             return .filter(input, condition)
@@ -25,7 +26,7 @@ struct LateValues {
         return .project(filtered(inner, condition.substituting(outputs)), outputs)
     }
 
-    /// nil if nothing has to wait.
+    /// Returns the join with its postponed values after it, or nil if no value has to be postponed.
     private func behind(_ left: Plan, _ right: Plan, _ join: Plan.Join) -> Plan? {
         let width = left.types.count
         let columns = join.columnsRead(width: width)

@@ -7,7 +7,7 @@ enum MovingBoundary {
     /// A join with the value's side, which keeps some of the other side's rows.
     private typealias Step = (kind: OperatorKind.Join.Kind, condition: Expression)
 
-    /// Each keeps the rows again.
+    /// The limit on the steps, because each step stores the rows again.
     private static var stepsMax: Int { 3 }
 
     static func apply(_ plan: Plan) -> Plan {
@@ -100,7 +100,8 @@ enum MovingBoundary {
         return [(.semi, isNeverTrue ? operands[0] : condition)]
     }
 
-    /// It gets only the columns that it reads. So a change of the others cancels.
+    /// Joins the rows with the value's side. The join gets only the columns that it reads, so a change of the other
+    /// columns cancels out.
     private static func joined(_ rows: Plan, _ value: Plan, _ join: Plan.Join, _ step: Step) -> Plan {
         var own: Plan.Join = join
         own.kind = step.kind

@@ -1,9 +1,11 @@
 internal import Dataflow
 
-/// Rule: "the latest row before this one" is an ASOF join, however it is written.
+/// An optimiser rule that turns a query for "the latest row before this one" into an ASOF join, however the query is
+/// written.
 ///
-/// `LATERAL … LIMIT 1`, a sub-query with `max`, and a row number of 1 over a join all pair each row with all earlier
-/// ones, and then keep one pair. A limit in the other direction is checked on that pair: no row behind it would pass.
+/// `LATERAL … LIMIT 1`, a sub-query with `max`, and a row number of 1 over a join would all pair each row with all
+/// earlier ones, and then keep one pair. A limit in the other direction is checked on that pair, because no row further
+/// away would pass if it fails.
 enum NearestRow {
     static func apply(_ plan: Plan) -> Plan {
         let plan: Plan = plan.with(inputs: plan.inputs.map(apply))

@@ -1,6 +1,7 @@
 internal import Dataflow
 
-/// Finds out whether a condition cannot be true if some columns are NULL, as far as this is easy to see.
+/// Finds out whether a condition cannot be true if some columns are NULL, as far as this is easy to see. If such a
+/// condition follows an outer join, it rejects the rows without a partner, and the optimiser can use a simpler join.
 enum NullRejection {
     private enum Value { case null, notTrue, unknown }
 

@@ -1,5 +1,9 @@
 internal import Dataflow
 
+// The context of one run of the optimiser: the statistics of the relations, and the join orders that a view's former
+// version had. A new version keeps these orders, so that it can take over the former state. The rules reach the context
+// through a task-local value.
+
 /// What the rules know besides the plan.
 // SAFETY: only the thread that compiles its statement uses it.
 final class Planning: @unchecked Sendable {

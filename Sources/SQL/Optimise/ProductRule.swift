@@ -1,5 +1,7 @@
 internal import Dataflow
 
+/// Keeps a join without an equality from comparing every pair of rows, where a better way is known.
+///
 /// Rule: how a join without an equality is done. The first possible way is used:
 ///
 /// - An `OR` of equalities becomes a join for each of them (``AlternativeJoin``).

@@ -12,7 +12,7 @@ enum RangeJoin {
         var right: Expression
     }
 
-    /// nil if there is no such comparison.
+    /// Returns the join with an ordered index, or nil if its condition has no such comparison.
     static func apply(_ left: Plan, _ right: Plan, _ join: Plan.Join) -> Plan? {
         let width = left.types.count
         let conditions = join.condition?.conjuncts ?? []

@@ -30,7 +30,7 @@ extension Plan {
     var keepsState: Bool {
         switch self {
         case .leaf, .values: false
-        // What was drawn once must not be drawn again.
+        // A volatile value, such as a random number, must be computed only once.
         case _ where expressions.contains(where: \.isVolatile): true
         case .filter, .project, .unionAll, .repeated, .shared: inputs.contains(where: \.keepsState)
         case .analytic(let input, .expand): input.keepsState

@@ -1,6 +1,7 @@
 internal import Dataflow
 
-/// Rule: conditions on the clock become a filter that rows enter and leave as time passes.
+/// An optimiser rule that turns a view's conditions on `now()`, the clock, into a filter that rows enter and leave as
+/// time passes. An example is `ts > now() - INTERVAL '1 hour'`.
 ///
 /// Such a condition compares the clock, moved by constants, with a time of the row. AND may combine it with other
 /// conditions. ``ClockComparisons`` handles such comparisons in other places. The clock cannot be used otherwise,

@@ -1,8 +1,9 @@
 internal import Dataflow
 
-/// A plan without rewrites: each condition is checked where and as it is written, and a join compares all pairs.
+/// Compiles a plan without the optimiser's rewrites: each condition is checked where and as it is written, and a join
+/// compares all pairs.
 ///
-/// It is slow, but it says what the rewrites must keep.
+/// Such a plan is slow, but it is the reference with which the results of an optimised plan can be compared.
 enum WrittenPlan {
     @TaskLocal static var isWanted: Bool = false
 

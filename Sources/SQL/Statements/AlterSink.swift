@@ -1,10 +1,12 @@
 internal import Dataflow
 
-/// Gives a sink another input, of which it writes the difference. Or lets it write all rows of its input anew.
+/// The statements `ALTER SINK … SET FROM` and `ALTER SINK … RESYNC`. The first gives a sink another input, and the sink
+/// then writes only the difference between the two. The second lets the sink write all rows of its input anew. Both
+/// drop the sink and create it again in one change.
 struct AlterSink: CustomStatement {
     static let form = "ALTER SINK name SET FROM view | RESYNC"
     private let name: NameSyntax
-    /// nil to write all rows anew.
+    /// The new input, or nil to write all rows anew.
     private var input: NameSyntax?
 
     init(_ parser: inout StatementParser) throws(Failure) {
@@ -48,7 +50,7 @@ struct AlterSink: CustomStatement {
         return .change([.drop([old.id]), .create(new)], tag: "ALTER SINK")
     }
 
-    /// The target must be able to take the difference.
+    /// Checks that the new input has the sink's columns and key, and that the target can take the difference.
     private func check(_ new: Relation, follows old: Relation, format: String?, at input: NameSyntax) throws(Failure) {
         func text(_ relation: Relation, _ columns: some Sequence<Int>) -> String {
             "(" + columns.map { "\(relation.columns[$0].name) \(relation.columns[$0].type)" }.joined(separator: ", ")

@@ -177,7 +177,7 @@ struct AlteredTable {
         }
     }
 
-    /// The statement, if it only changes options that touch no row.
+    /// Returns the statement for the case that it only changes options which touch no row.
     private func changeInPlace() throws(Failure) -> BoundStatement {
         let inPlace = InPlaceOptions(of: table, in: binder.catalog, binder.connectors)
         let values: [OptionValue] = optionValues.sorted { $0.key < $1.key }.map { ($0.key, $0.value) }
@@ -279,7 +279,7 @@ struct AlteredTable {
         return .action(draft)
     }
 
-    /// The checks see only today's rows.
+    /// The notice for a table whose old rows a view joins, because the checks see only the present rows.
     private var noticesOfOldVersions: [String] {
         guard binder.catalog.state.nodes.contains(where: { $0.kind == .records(table: table.id) }) else { return [] }
         return [

@@ -1,6 +1,8 @@
-/// A new connection to a database on another machine checks the server's certificate, unless its statement says otherwise.
+/// Makes a new connection to a database on another machine check the server's certificate, unless its statement says
+/// otherwise.
 ///
-/// The definition stores that as its `sslmode`. So a definition of an earlier release, which lacks the option, keeps its meaning.
+/// The definition stores that choice as its `sslmode`. So a definition of an earlier release, which lacks the option,
+/// keeps its meaning.
 package enum CertificateDefault {
     package static let option: String = "sslmode"
 
@@ -21,7 +23,7 @@ package enum CertificateDefault {
         options[option] == nil && options["ssl_ca_pem"] == nil
     }
 
-    /// Any other name may stand for another machine tomorrow.
+    /// Whether the host is certainly this machine. Any other name may come to stand for another machine.
     static func isLoopback(_ host: String) -> Bool {
         let numbers: [UInt8?] = host.split(separator: ".").map { UInt8($0) }
         return ["localhost", "::1"].contains(host.lowercased())

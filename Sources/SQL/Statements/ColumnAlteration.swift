@@ -1,6 +1,8 @@
 internal import Dataflow
 
-/// The forms of ALTER TABLE that change columns or options. They write the table's next CREATE statement, and release it.
+/// Parses the forms of ALTER TABLE that change columns or options. ``AlteredTable`` applies the parsed steps to the
+/// table's CREATE statement. The result is released as the table's next version, unless only options change that touch
+/// no row.
 package struct ColumnAlteration: CustomStatement {
     package static let form: String =
         "ALTER TABLE [IF EXISTS] name {ADD | DROP | RENAME | ALTER} [COLUMN] … | {SET | RESET} (option, …)"

@@ -1,5 +1,7 @@
 package import Dataflow
 
+/// The statement COMMENT ON, which stores or removes the comment of a relation, a column, a constraint, an index, a
+/// schema or a function.
 struct CommentOn: CustomStatement {
     static let form: String =
         "COMMENT ON {TABLE | VIEW | MATERIALIZED VIEW | SINK | COLUMN | CONSTRAINT | INDEX | SCHEMA | FUNCTION} name IS {'text' | NULL}"

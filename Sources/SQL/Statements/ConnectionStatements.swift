@@ -1,5 +1,8 @@
 package import Dataflow
 
+// The statements that create, replace, alter and drop connections. A connection is a named set of options for an
+// external system, such as its address, which several sources and sinks can share.
+
 struct CreateConnection: CustomStatement {
     static let form: String = "CREATE CONNECTION [IF NOT EXISTS] name WITH (connector = '…', …)"
     private let ifNotExists: Bool
@@ -144,7 +147,7 @@ struct DropConnection: CustomStatement {
 }
 
 extension StatementBinder {
-    /// Gives the connection these options, too.
+    /// Returns the statement that adds these options to the connection, after checking them.
     fileprivate func set(
         _ options: [OptionSyntax], of connection: Connection, at location: Int, tag: String
     ) throws(Failure) -> BoundStatement {
@@ -215,7 +218,7 @@ extension Catalog {
             + added.sorted { $0.key < $1.key }.map { OptionSyntax(name: $0, value: $1, location: named.location) }
     }
 
-    /// What a table or sink stores. The rest it finds in its connection, which may change.
+    /// Returns the options that a table or sink stores itself. It finds the others in its connection, which may change.
     func withoutConnection(_ options: [String: String]) -> [String: String] {
         guard options["storage"] != "virtual", let name: String = options[Connection.option] else { return options }
         return options.filter { connections[name]?.options[$0.key] == nil }

@@ -1,7 +1,8 @@
 package import Dataflow
 
-/// The statement CREATE ALERT. An alert is stored as a table with a key, which has one row for each thing that the
-/// alert is or was about. Any sink can therefore deliver alerts.
+/// The statement CREATE ALERT. An alert is a query that runs at intervals, and fires for the rows that it returns. It
+/// is stored as a table with a key, which has one row for each thing that the alert is or was about. Any sink can
+/// therefore deliver alerts.
 struct CreateAlert: CustomStatement {
     static let form: String = "CREATE ALERT name [WITH (for = '…', …)] AS query"
     private static let table: String = """
@@ -104,7 +105,7 @@ struct DropAlert: CustomStatement {
 }
 
 extension SQLText {
-    /// The query of an alert, with the present names of its inputs. One that is gone is found by its name.
+    /// The query of an alert, with the present names of its inputs. An input that is gone is looked up by its name.
     package static func query(of alert: Alert, in catalog: Catalog) -> String {
         var inputs: [String: RelationID] = [:]
         for (name, id) in alert.inputs { inputs[name] = catalog.input(id, named: name)?.id }

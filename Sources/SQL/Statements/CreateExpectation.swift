@@ -1,6 +1,7 @@
 internal import Dataflow
 
-/// The statement CREATE EXPECTATION. An expectation is stored as a materialized view of the rows that violate it.
+/// The statement CREATE EXPECTATION, which declares a rule about the quality of data. An expectation is stored as a
+/// materialized view of the rows that violate it.
 struct CreateExpectation: CustomStatement {
     static let form: String =
         "CREATE EXPECTATION name {ON relation CHECK (condition) [ON VIOLATION {COUNT | EXCLUDE | HOLD}] | [ON relation, …] [ON VIOLATION {COUNT | HOLD}] [WITH (grace = '…')] AS query}"
@@ -45,7 +46,8 @@ struct CreateExpectation: CustomStatement {
         view = CreateViewSyntax(name: name, ifNotExists: ifNotExists, columns: [], query: rows, isMaterialized: true)
     }
 
-    /// True where the condition is false. A comparison stays one, so that it may have `now()`.
+    /// Returns the test that is true where the condition is false. A comparison stays a comparison, so that it may have
+    /// `now()`.
     private static func opposite(of condition: ExpressionSyntax) -> ExpressionSyntax {
         var result: ExpressionSyntax = condition
         result.kind = .isTruth(condition, false, negated: false)
@@ -171,7 +173,7 @@ struct DropExpectation: CustomStatement {
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
         let bound: BoundStatement = try binder.drop(drop)
         guard case .drop(let ids) = bound, binder.catalog.usedExclusion(among: ids) != nil else { return bound }
-        // The views behind it get the rows that it has kept out.
+        // The views downstream must get the rows that the expectation has kept out, which takes a release.
         var draft: ReleaseDraft = ReleaseDraft(
             source: "DROP EXPECTATION \(drop.names.map(\.text).joined(separator: ", "))", tag: "DROP EXPECTATION")
         draft.dropped = Set(ids)

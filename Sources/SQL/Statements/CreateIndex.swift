@@ -1,6 +1,9 @@
 internal import CPgQuery
 internal import Dataflow
 
+// The statements that create, drop and rename indexes. They accept PostgreSQL's syntax, also for indexes that Dataprism
+// only records. The shards that hold a relation's rows build only indexes of plain columns and indexes for text search.
+
 struct CreateIndex: CustomStatement {
     static let form: String = "CREATE INDEX [IF NOT EXISTS] [name] ON relation (column [ASC | DESC], …)"
     fileprivate var isUnique: Bool = false
@@ -10,7 +13,8 @@ struct CreateIndex: CustomStatement {
     private let relation: NameSyntax
     private var method: String = "btree"
     private var parts: [Part] = []
-    /// `INCLUDE (…)`, `WHERE …` and the like, as written. An index has all rows and finds all columns, so it needs none.
+    /// `INCLUDE (…)`, `WHERE …` and the like, as written. An index covers all rows and finds all columns, so it needs
+    /// none of these clauses.
     private let tail: String
 
     private struct Part: Sendable {
@@ -119,7 +123,7 @@ struct CreateIndex: CustomStatement {
         return .change([.index(target.id, name: chosen, index)], tag: "CREATE INDEX")
     }
 
-    /// nil unless it is an index for `@@` that shards can keep.
+    /// Returns the key of a text search index. nil unless this is an index for `@@` that shards can keep.
     private func words(of target: Relation) -> SortKey? {
         guard method == "gin" || method == "gist", parts.count == 1, !isUnique else { return nil }
         do {
@@ -128,7 +132,7 @@ struct CreateIndex: CustomStatement {
         } catch { return nil }
     }
 
-    /// Empty if shards cannot keep such an index.
+    /// Returns the index's sort keys. Empty if shards cannot keep such an index.
     private func keys(of target: Relation) throws(Failure) -> [SortKey] {
         guard ["btree", "hash", "gist", "spgist", "gin", "brin", "hnsw", "ivfflat"].contains(method) else {
             throw Failure(.undefinedObject, "access method \"\(method)\" does not exist", at: location)

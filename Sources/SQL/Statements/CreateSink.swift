@@ -1,5 +1,7 @@
 internal import Dataflow
 
+/// The statement CREATE SINK. A sink delivers the changes of a table or view, or its dead letters, to an external
+/// system through a connector. Binding checks the connector's options, and compiles the operators that feed the sink.
 struct CreateSink: CustomStatement {
     static let form = "CREATE SINK name FROM view WITH (connector = '…')"
     private let ifNotExists: Bool

@@ -1,3 +1,6 @@
+// The statements that declare a table which a connector fills, and which PostgreSQL's grammar cannot parse: CREATE
+// SOURCE, and CREATE TABLE without a list of columns.
+
 /// Another name for CREATE TABLE. A connector that has fixed columns needs no list of them.
 struct CreateSource: CustomStatement {
     static let form = "CREATE SOURCE [IF NOT EXISTS] name (column type, …) WITH (connector = '…')"

@@ -1,6 +1,7 @@
-/// A statement that Dataprism parses itself. One type has its grammar, its checks and what it does.
+/// A statement that Dataprism parses itself, because PostgreSQL's grammar lacks it or reads it differently. Each
+/// conforming type holds one statement's grammar, its checks and its effect.
 ///
-/// docs/internals.md says how to add one.
+/// docs/internals.md says how to add a statement.
 package protocol CustomStatement: Sendable {
     /// How it is written, such as `ALTER SINK name PAUSE`. Hints show it. The statement is tried for every text that
     /// begins with the words in capitals at its front.
