@@ -1,3 +1,6 @@
+// The narrow interfaces through which the servers use a node for log-ins and for readiness. They spare the servers a
+// dependency on the whole of `NodeRuntime`.
+
 /// What a server needs from the node to authenticate clients, check their rights, and audit them.
 package protocol AccessService: Sendable {
     var lastPolicy: Policy? { get }

@@ -3,6 +3,9 @@ internal import Cluster
 internal import Log
 internal import Logging
 
+// The audit log, which tells administrators who changed what, who logged in, and whose requests were refused. Its
+// entries are records in a topic of the log, so any node can list the entries of all nodes.
+
 /// One entry of the audit log: who did what, from where, and with which outcome. This is a stored format.
 package struct AuditEntry: Hashable, Sendable, Codable {
     package static let done: String = "done"
@@ -16,7 +19,7 @@ package struct AuditEntry: Hashable, Sendable, Codable {
     package let token: String?
     package let address: String
     package let action: String
-    /// `done`, `refused`, `failed`, or `counted` for the sum of those that got no entry of their own.
+    /// `done`, `refused`, `failed`, or `counted` for the sum of the events that got no entry of their own.
     package let outcome: String
     package let reason: String?
     /// How often this happened since `time`.

@@ -1,6 +1,9 @@
 internal import Cluster
 internal import Dataflow
 
+// Enforces a loss of rights during an upgrade. Nodes of the previous release do not check the rights of a sink's owner,
+// so a sink that may no longer write is paused explicitly.
+
 extension NodeRuntime {
     /// Pauses the sinks that a change of rights has just stopped, while the cluster has nodes that do not check the
     /// rights of a sink's owner. Such nodes obey an order to pause.

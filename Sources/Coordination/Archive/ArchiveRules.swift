@@ -4,6 +4,9 @@ internal import Dataflow
 internal import Lake
 internal import Log
 
+// Validates the archive options of the tables that a change of the catalog creates or alters. The archive keeps a
+// table's old records as Parquet files, and a wrong option could delete these records for good.
+
 extension [CatalogOperation] {
     /// Refuses options of the archive that cannot work, or that would delete its records by accident.
     @NodeActor func checkArchives(in state: ControlState, _ context: NodeContext) async throws(CoordinationError) {
@@ -28,7 +31,8 @@ extension [CatalogOperation] {
                 guard table.retention != nil else { continue }
                 let former: TableSchema? = state.archivingTable(of: table.topic)?.schema
                 var wasArchived: Bool = former?.isArchived ?? false
-                // A table leaves its files when it is dropped, or no longer archived.
+                // The archive's files remain when their table is dropped or is no longer archived, so the index is
+                // asked too.
                 if !wasArchived, former?.retention == nil, let index: ArchiveIndex = context.archived?.index {
                     wasArchived = try await context.once { () async throws(LogError) in
                         try await index.read()[table.topic] != nil

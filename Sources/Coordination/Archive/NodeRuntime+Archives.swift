@@ -3,6 +3,8 @@ internal import Dataflow
 internal import Lake
 internal import Log
 
+// Lets administrators list and check the archives, which keep the old records of topics as Parquet files.
+
 /// The archive of one topic, as it is listed for administrators.
 package struct ArchiveLine: Sendable {
     package let topic: String
@@ -42,7 +44,8 @@ extension NodeRuntime {
         }
     }
 
-    /// Reads from each file whose records the log no longer has. Returns false if the node has no archive.
+    /// Checks that the archive can be read, by reading at the first offset of each archived file. Returns false if the
+    /// node has no archive.
     package func checkArchive() async throws -> Bool {
         guard let log: ArchivedLog = context.archived, log.reader != nil else { return false }
         for own in try await log.index.read().all.values {

@@ -2,12 +2,14 @@ internal import Actors
 internal import Cluster
 package import Log
 
-/// Prepares a copy of a log for its first node. Nothing else may use the log meanwhile.
+// Prepares a copy of a log, such as a restored backup, for its first node. The copy still names the original's nodes
+// and epoch numbers, and must use neither. Nothing else may use the log during these steps.
+
 extension StartCheck {
     /// The topics of the log that tables read.
     package var storedTopics: Set<String> { Set(state.orderedTopics.filter(\.plan.origin.isStored).map(\.plan.name)) }
 
-    /// Ends the incarnations of the original's nodes. Otherwise the copy's nodes would call them, and wait for them.
+    /// Records that the original's nodes have left. Otherwise the copy's nodes would call them, and wait for them.
     package func endIncarnations(in log: any EventLog) async throws {
         var records = RecordSet()
         for registration in state.cluster.registrations {

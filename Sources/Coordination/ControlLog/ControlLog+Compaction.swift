@@ -41,7 +41,7 @@ extension ControlLog {
         try await readOn()
     }
 
-    /// The state in chunks whose mark is at this offset, or else the newest one.
+    /// Finds the compacted state whose marker is at the offset `mark`, or the newest compacted state if `mark` is nil.
     func findState(at mark: Int64? = nil) async throws(CoordinationError) -> StateChunks.Found? {
         var search = StateChunks.Search()
         var next: Int64 = try await beginning()

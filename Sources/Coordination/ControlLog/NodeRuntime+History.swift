@@ -3,14 +3,16 @@ internal import Cluster
 package import Dataflow
 internal import Log
 
-/// Writes and reads the history of definitions. ``HistoryRecord`` says how it stays in step with the control log.
+// Writes and reads the history of definitions, which tells users who changed which definition, and when.
+// `HistoryRecord` explains how the history stays in step with the control log.
+
 extension NodeRuntime {
     /// The most bytes of SQL in one record, unless a single definition has more.
     private static let historyBytesMax: Int = 256 << 10
     /// How many offsets one read goes back.
     private static let historyWindow: Int64 = 128
 
-    /// Whether changes get a history. A node of 0.6.0 could not read their links.
+    /// Whether changes are recorded in the history. A node of release 0.6.0 could not read their links.
     package var keepsHistory: Bool { control.state.member(below: WireVersions.safeDefaults) == nil }
 
     /// The link to the newest record of the history, and the catalog at that moment.
@@ -35,7 +37,8 @@ extension NodeRuntime {
                     try ControlCodec.encodeValue(record), to: SystemTopic.history)
                 record.previous = HistoryLink(offset: offset, change: whole.change)
             } catch {
-                // Nothing has changed yet, whatever has become of this record.
+                // The catalog has not changed yet, whether or not this record was stored. So the caller can safely
+                // retry.
                 throw error.code == .indefinite ? CoordinationError(.notReady, error.message) : error
             }
         }

@@ -3,17 +3,18 @@ internal import Cluster
 internal import Dataflow
 internal import Log
 
+// Finds the boundary between two versions of a table: the offsets up to which the old version validates records, and
+// from which the new version does.
+//
+// Dataprism can make its own pushes and statements wait, but not a source or another Kafka producer. So the driver
+// stops reading such topics until the change has taken effect, which is called a hold. See `InputHolds`.
+
 /// Tells the checks that run while a change is decided which change they belong to.
 private enum CurrentChange {
     /// The change that the current task decides.
     @TaskLocal static var change: InputHolds.Change?
 }
 
-/// Finds the boundary between two versions of a table: the offsets up to which the old version validates records, and
-/// from which the new version does.
-///
-/// Dataprism can make its own pushes and statements wait, but not a source or another Kafka producer. So the driver
-/// stops reading such topics until the change has taken effect. See ``InputHolds``.
 extension CatalogChanges {
     /// Returns, by partition, the offset below which the serving version has validated a topic's records. No epoch
     /// shows later records in that version, provided that the caller of the change holds back the table's pushes and
@@ -50,7 +51,7 @@ extension CatalogChanges {
             || topic.tables.contains { context.connectors.hasTask($0.schema) }
     }
 
-    /// Runs `decide`, and ends the holds of its change when that has taken effect or has failed.
+    /// Runs `decide`, and ends the change's holds once the change has taken effect or has failed.
     func keepingInputHolds(of request: ChangeRequest, _ decide: () async throws(CoordinationError) -> Int64)
         async throws(CoordinationError) -> Int64
     {

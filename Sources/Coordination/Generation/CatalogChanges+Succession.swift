@@ -3,9 +3,12 @@ internal import Cluster
 internal import Dataflow
 internal import Log
 
+// Writes into a change of the catalog the offsets at which one version of a table takes over from another. Each record
+// is accepted or refused by the version that served when it arrived, and these offsets let a replay decide the same.
+
 extension CatalogChanges {
-    /// Records the offsets at which table versions with a ``Succession`` begin or cease to serve. A staged version gets
-    /// a schema version without an end.
+    /// Records the offsets at which table versions with a ``Succession`` begin or cease to serve. A version that is
+    /// created inactive has no such offset yet, so its open schema version gets `Int64.max` as its end.
     func noteBorders(in change: inout ControlRecord.Change) async throws(CoordinationError) {
         var borders: [RelationID: [Int: Int64]] = [:]
         for (index, operation) in change.operations.enumerated() {

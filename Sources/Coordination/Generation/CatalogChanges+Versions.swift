@@ -4,7 +4,10 @@ internal import Dataflow
 internal import Log
 internal import Logging
 
-/// Prepares a change that creates new versions of relations, before the change is decided.
+// Prepares a change of the catalog that creates new versions of relations, before the change is decided. A new version
+// may need state or records of the old version, so these steps make the snapshots, and record the offsets and the
+// former inputs, that it will depend on.
+
 extension CatalogChanges {
     /// Makes the snapshots through which new versions of relations inherit state that the log can no longer rebuild.
     /// One snapshot is needed before the new version is built, and one before the old version is dropped.

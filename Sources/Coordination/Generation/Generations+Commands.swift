@@ -110,7 +110,7 @@ extension Generations {
                 }
             }
             guard state.idle != idle else { throw error }
-            // The workers have a part of the graph. New ones begin without these relations.
+            // The workers have installed only a part of the graph. New workers begin without the suspended relations.
             mayBeginAgain = true
             throw CoordinationError(.superseded, error.message)
         }

@@ -2,7 +2,10 @@ internal import Actors
 internal import Cluster
 internal import Logging
 
-/// Explains to administrators why a generation ended.
+// Explains to administrators why a generation (one numbered assignment of work to the nodes) has ended. A worker's
+// error seldom names the cause, so the node remembers lost connections and failed restores, and checks whether the end
+// was planned.
+
 extension Generations {
     func noteClosing(with name: NodeName) {
         let now = context.now
@@ -30,7 +33,8 @@ extension Generations {
 
     /// A connection that ended within this many microseconds may be the cause of a present failure.
     private static let closingTime: Int64 = 2_000_000
-    /// How long to wait for a connection to end. Another node may have noticed it first and closed its edges.
+    /// How many microseconds to wait for a connection to end. Another node may have noticed the loss first, and closed
+    /// its streams of rows.
     private static let closingLimit: Int64 = 200_000
 
     /// Logs why a generation ended before this node had read about its end, and returns the reason. It is no failure if

@@ -3,9 +3,12 @@ internal import Cluster
 internal import Dataflow
 internal import Log
 
-/// Takes over the topic of epochs when a generation begins on the driver, and appends each new epoch to that topic.
+// Takes over the topic of epochs when a generation begins on the driver, and appends each new epoch to that topic. The
+// topic says how far each epoch has read, so a recovery can reach exactly the state that clients have seen.
+
 extension Generations {
-    /// Opens the edges once all nodes accept them, and takes over the epochs.
+    /// Opens the streams of rows between the nodes, becomes the only writer of the epochs' topic, and finds the epoch
+    /// and the snapshot from which the generation continues.
     func open(_ part: Part) async throws(CoordinationError) -> EpochDriver.Opening {
         try await openEdges(of: part)
         for remote in part.remotes { try await remote.connect() }

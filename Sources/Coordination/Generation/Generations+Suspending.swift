@@ -4,10 +4,12 @@ internal import Dataflow
 internal import Log
 internal import Logging
 
-/// Suspends views that cannot run, by recording that decision in the control log.
+// Suspends views that cannot run, so that the other views keep running. The decision is recorded in the control log, so
+// it holds on all nodes and after a restart.
+
 extension Generations {
-    /// Appends the record to the control log. It tries again until that succeeds, the record is no longer needed, or
-    /// the task is cancelled.
+    /// Appends the record to the control log. Retries until the append succeeds, the record is no longer needed, or the
+    /// task is cancelled.
     func suspend(_ record: ControlRecord.Suspend) async throws(CoordinationError) {
         var record = record
         record.author = membership.own?.incarnation

@@ -2,12 +2,15 @@ internal import Cluster
 internal import Dataflow
 internal import Log
 
-/// Nodes of several builds can be members together. A build skips what it does not know in a message or a record. So
-/// before a node decides a change of the catalog, it asks all members whether they can read it in full. Before a node
-/// forwards a change, it asks the node that will decide it.
+// Makes sure that all nodes can read a change of the catalog before the change is made. During an upgrade, nodes of
+// several builds are members together, and a build skips the parts of a message or a record that it does not know.
+
+/// Before a node decides a change, it asks all members whether they can read the change in full. Before a node forwards
+/// a change, it asks the node that will decide it.
 extension CatalogChanges {
     private static let askLimit = Duration.seconds(5)
-    /// How long to ask a member that does not answer. If it is gone, it is removed sooner.
+    /// How long to keep asking a member that does not answer. A member that is gone is removed before this time is
+    /// over.
     private static let timeout = Duration.seconds(15)
 
     /// Checks that all other members can read the change.
@@ -21,7 +24,7 @@ extension CatalogChanges {
             do throws(CoordinationError) {
                 try await checkReads(registration.node, change, timeout: isOwnBuild ? .zero : Self.timeout)
             } catch {
-                // A node of this build can read it, even if it is out of reach.
+                // A node of this build can read the change, even if that node is out of reach.
                 guard isOwnBuild, error.code == .notReady else { throw error }
             }
         }
@@ -36,7 +39,7 @@ extension CatalogChanges {
         guard let cluster = context.cluster else { return }
         let text = String(decoding: try ControlCodec.encode(.change(change)), as: UTF8.self)
         let end = ContinuousClock.now + timeout
-        // A node that has left need not read it.
+        // A node that has left need not read the change.
         while let registration = state.cluster.registration(member.incarnation) {
             do throws(CoordinationError) {
                 var reads = registration.description.wire.highest >= change.wire

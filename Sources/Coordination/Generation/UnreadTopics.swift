@@ -5,6 +5,9 @@ internal import Lake
 internal import Log
 internal import Logging
 
+// Finds the topics that no table reads any more. Such topics keep their records and take space, so the status warns of
+// them until a user deletes them.
+
 /// A topic of the log that no table reads: its tables were dropped, or their rows were copied to another topic.
 package struct UnreadTopic: Sendable, Hashable, Codable {
     package var topic: String

@@ -4,6 +4,10 @@ internal import Log
 internal import Logging
 internal import Reading
 
+// Keeps the watermarks of tables moving when some of their inputs are silent, so that windows still close. A watermark
+// is the event time that all inputs have reached, and an origin is one such input: a sender, a file or a Kafka
+// partition. The job `Floors` at the end of the file appends marker records, and the types before it choose them.
+
 /// The choice of a floor: a marker record that lets a table's watermark advance past idle origins, and past partitions
 /// whose origins have ended or are empty.
 ///
@@ -113,9 +117,10 @@ private struct QuietPartitions {
         known = known.filter { control.state.catalog[$0.key] != nil }
         quiet = quiet.filter { watched.contains($0.key) }
         for topic in topics {
-            // Levelling can make records late, so it is done only where a view waits for the watermark.
+            // Moving quiet partitions forward can make records late, so it is done only where a view waits for the
+            // watermark.
             for table in topic.tables where watched.contains(table.schema.id) { await level(table.schema, topic) }
-            // Tables with the same column share their floors, so the one that is furthest behind chooses.
+            // Tables with the same event time column share their floors, so the table that is furthest behind chooses.
             let tables: [TableSchema] = topic.tables.map(\.schema).filter {
                 $0.lateTime != nil && isJudgedByOwnTimes($0, topic)
             }
@@ -138,7 +143,8 @@ private struct QuietPartitions {
         return (watched, topics)
     }
 
-    /// False for a version whose records are judged by the event time of another version. Its reports have those times.
+    /// Whether the table's own event time decides which of its records are late. It is false for a version that follows
+    /// the event time of another version, whose times its reports then have.
     private func isJudgedByOwnTimes(_ table: TableSchema, _ topic: ControlState.Topic) -> Bool {
         table.timeRules == nil
             || topic.partitions.allSatisfy {
@@ -213,7 +219,7 @@ private struct QuietPartitions {
 
     /// Appends a marker, and returns whether that worked.
     private func append(_ mark: RecordMarker, to partitions: [Int], of topic: ControlState.Topic) async -> Bool {
-        // A mark can make the rows late that a COMMIT has just judged, so it waits as a push does.
+        // A marker can make rows late that a COMMIT has just checked, so the marker waits at the gate as a push does.
         await gates.enter(topic.plan.name)
         var end: Frontier?
         defer { gates.leave(topic.plan.name, at: end) }

@@ -3,7 +3,10 @@ package import Dataflow
 internal import Log
 internal import Logging
 
-/// The services for tables that are copied from other systems.
+// Answers questions about the sources that copy tables from other systems: how far a copy has got, at which position
+// its source stands, and which schema changes it has seen. Statements and jobs use the answers to wait for a copy, or
+// to follow the other system's schema.
+
 extension NodeRuntime {
     /// Whether an earlier source has left a position for this table's topic.
     package func hasPosition(of table: TableSchema) async throws(CoordinationError) -> Bool {

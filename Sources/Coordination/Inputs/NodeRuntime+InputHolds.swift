@@ -3,13 +3,16 @@ internal import Cluster
 package import Dataflow
 internal import Log
 
+// Lets a statement stop the driver from reading further in some topics while the statement checks a table and changes
+// it. Without such a hold, a source could add records that the check has not seen.
+
 /// The topics that the driver reads no further on behalf of the current task. See ``InputHolds``.
 struct HeldInput: Sendable {
     @TaskLocal static var current: HeldInput?
 
     let holder: UInt64
     let topics: [String]
-    /// Where epochs stand still in those topics.
+    /// The offsets at which the epochs have stopped in these topics.
     let limit: Frontier
 }
 

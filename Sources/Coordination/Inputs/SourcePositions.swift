@@ -3,6 +3,9 @@ internal import Cluster
 package import Dataflow
 package import Log
 
+// Lets a query wait for a write that the client has made in another system, such as PostgreSQL. For that, the other
+// system's positions must be translated into offsets of Dataprism's log, and back.
+
 /// A question about positions, which a reader's node sends to one task of a source.
 package struct SourceRequest: Hashable, Sendable, Codable {
     /// The id of the source's group.
@@ -47,7 +50,7 @@ package struct SourceRequest: Hashable, Sendable, Codable {
 
     /// How often a reader asks a task that is not ready, and looks whether a task has moved.
     private static let retryInterval = Duration.milliseconds(50)
-    /// For how long the position of an epoch is reused, and how long another node may take to tell it.
+    /// How long the position of an epoch is cached, and how long another node may take to report it.
     private static let markTime = Duration.seconds(1)
     private static let callTimeMax = Duration.seconds(3_600)
 

@@ -1,13 +1,17 @@
 package import Dataflow
 internal import Logging
 
+// Measures the calls of recorded functions: calls of a model or a service whose answers are kept in the log. Rows wait
+// for these answers, so the waits count towards how far a view is behind.
+
 extension Measures {
     /// The calls that the driver has made for one version of a recorded function, and the rows that wait for answers.
     package struct Calls: Sendable, Hashable, Codable {
         package struct Wait: Sendable, Hashable, Codable {
             /// How many distinct arguments wait. If they are very many, this counts rows.
             package var count: Int
-            /// Since when the oldest has waited, and since when none has waited for long. Microseconds since 1970.
+            /// Since when the oldest argument has waited, and since when no argument has waited for long. Both times
+            /// are in microseconds since 1970.
             package var since: Int64
             package var keepsUpSince: Int64
 
@@ -28,7 +32,7 @@ extension Measures {
         package var lastError: String?
         /// Whether the last error holds up all calls.
         package var isDown: Bool = false
-        /// The caller will store no answer for an argument that was gone by this time.
+        /// The caller will store no answer for an argument that no row needed any more by this time.
         package var clearedUpTo: Int64 = 0
         /// The waits of the views and sinks that have waiting rows.
         package var waits: [RelationID: Wait] = [:]
@@ -36,7 +40,7 @@ extension Measures {
         package init(of function: RelationID) { self.function = function }
     }
 
-    /// The waits of each relation, and of those that it reads.
+    /// Returns, for each relation, its own waits and the waits of the relations that it reads.
     package func waits(_ catalog: CatalogState) -> [RelationID: [(calls: Calls, wait: Calls.Wait)]] {
         var found: [RelationID: [(calls: Calls, wait: Calls.Wait)]] = [:]
         for own in calls ?? [] {

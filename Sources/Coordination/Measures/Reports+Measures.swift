@@ -6,6 +6,10 @@ internal import Log
 internal import Logging
 internal import Synchronization
 
+// Samples the pipeline's counters, and computes how far each relation is behind its input. The status, the metrics and
+// the freshness targets rest on these measurements. The pause between samples grows with their cost, so that measuring
+// takes little CPU time.
+
 /// What ``Reports`` remembers between two measurements of how far relations are behind.
 struct AgeMemory {
     struct Location: Hashable {
@@ -24,7 +28,6 @@ struct AgeMemory {
     var isAtRest: Bool = false
 }
 
-/// Samples the pipeline, and tells how far behind its relations are.
 extension Reports {
     /// The pause between two samples is `sampleShare` times the CPU time of the last sample, within the bounds of
     /// `samplePause`, in microseconds.
@@ -35,13 +38,13 @@ extension Reports {
     /// The least pause between samples for each operator on each node, in microseconds, because fetching the counters
     /// costs time too.
     private static let operatorPause: Int64 = 5_000
-    /// An answer must not wait for a log that stands still, and calls must not pile up at it.
+    /// A measurement must not wait for a stalled log, so calls of the log are limited in time and in number.
     private static let logTimeout: Duration = .milliseconds(500)
     private static let callsMax: Int = 8
 
     private var now: Int64 { context.now.microseconds }
 
-    /// The last sample, and the last sign of work.
+    /// When the last sample was taken and what it cost, and when the pipeline last showed activity.
     struct Sampling: Sendable {
         var last: (time: Int64, work: Int64) = (0, 0)
         var activity: (state: [Int64], time: Int64) = ([], 0)
@@ -133,7 +136,7 @@ extension Reports {
     /// What is unusual about tables, as of the last sample.
     func anomalies(_ connectors: [RelationID: ConnectorStatus]? = nil) -> [Measures.Anomaly] {
         guard generation.leads, let sampled: Int64 = gauges.time else { return [] }
-        // While nothing happens, a sample would find the same.
+        // While the pipeline is at rest, a new sample would equal the last one, so the last one counts as current.
         let time: Int64 = ageMemory.isAtRest ? now : sampled
         let clock: Int64 = WallClock.microseconds - now
         return state.orderedTopics.flatMap { topic in
@@ -248,7 +251,7 @@ extension Reports {
             if !isKept, flow.failure == nil, serving != nil { flow.isAside = true }
             var own: Int64? = age(id) ?? (isKept ? 0 : nil)
             if let status: ConnectorStatus = found.connectors[id] {
-                // Without a batch that has arrived, it is behind since its task began.
+                // A sink that has delivered no batch yet has been behind since its task began.
                 own = age(id) ?? (isKept || flow.failure != nil || status.isFailing ? status.lag : nil)
                 flow.latency = reaches[id]?.delay.map { $0 + (flow.latency ?? 0) }
             }
@@ -297,7 +300,7 @@ extension Reports {
         return times
     }
 
-    /// Where the partitions end now. If the log does not say, where they ended at the last look.
+    /// Returns the partitions' current end offsets. If the log does not answer, the driver's last known ends are used.
     private func presentEnds() async -> [TopicPartition: Int64] {
         let stored: [TopicPartition] = state.orderedTopics.filter(\.plan.origin.isStored)
             .filter { epochs.stoppedSources[$0.frontierName] == nil }.flatMap(\.partitions)

@@ -4,6 +4,9 @@ internal import Log
 internal import Logging
 internal import Reading
 
+// Finds the input that holds a table's watermark back. Windows close only when all inputs have passed their end, so a
+// user who waits for results needs the name of the slowest input.
+
 extension Measures {
     /// The file, the Kafka partition or the sender that holds a table's watermark back.
     package struct Straggler: Sendable, Hashable, Codable {

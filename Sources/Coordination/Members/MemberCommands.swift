@@ -103,7 +103,7 @@ extension MemberPort {
     }
 }
 
-/// The main dataflow takes over what `dataflow` has built, and the dataflow ends.
+/// The main dataflow takes over the operators and tables that `dataflow` has built, and `dataflow` ends.
 struct AdoptDataflow: MemberCommand {
     let dataflow: DataflowID
     let nodes: Set<OperatorID>
@@ -128,7 +128,8 @@ extension MemberPort {
     }
 }
 
-/// The main dataflow joins a slice with the rest. If another dataflow has built it, that one ends.
+/// Merges a recomputed slice of some views into the main dataflow. If another dataflow has built the slice, that
+/// dataflow ends.
 struct MergeSlice: MemberCommand {
     let partialBackfill: PartialBackfill
     let dataflow: DataflowID
@@ -269,7 +270,7 @@ struct StageNodes: MemberCommand {
     }
 
     fileprivate func callInHalves(_ port: MemberPort, _ generation: Generation) async throws {
-        // One node and one source go to different halves.
+        // The counts are rounded differently, so that a single operator and a single source go to different halves.
         let (nodes, sources): (Int, Int) = ((part.nodes.count + 1) / 2, part.sources.count / 2)
         let first = DataflowSetup(
             nodes: Array(part.nodes[..<nodes]), sources: Array(part.sources[..<sources]))

@@ -2,6 +2,9 @@ package import Cluster
 internal import Dataflow
 internal import Log
 
+// Carries out an administrator's commands for the cluster: drain or remove a node, rebalance, and choose the
+// coordinator. Each command is checked here, and then appended to the control log for the coordinator to act on.
+
 /// An administrator's request to a cluster. Each request becomes a record of the control log, so any node accepts it.
 package enum AdminAction: Sendable, Hashable {
     /// Moves all work off the node (true), or lets it have work again (false).

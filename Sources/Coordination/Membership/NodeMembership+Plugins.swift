@@ -42,11 +42,11 @@ extension NodeRuntime {
         return found
     }
 
-    /// Why the pipeline is paused, if that is for want of a plug-in.
+    /// The reason why the pipeline is paused, if a missing plug-in has paused it.
     package var pluginPause: String? { membership.pluginPause }
 
-    /// If the pipeline is paused only for views that are about to be replaced, it suspends them and waits until the
-    /// rest runs. Returns whether it did.
+    /// If the pipeline is paused only for views that are about to be replaced, suspends these views and waits until the
+    /// other views run. Returns false if no plug-in has paused the pipeline.
     package func giveUp(withoutPlugins replaced: Set<RelationID>) async throws(CoordinationError) -> Bool {
         guard let pause: String = membership.pluginPause else { return false }
         let keys: Set<String> = membership.lackedPlugins

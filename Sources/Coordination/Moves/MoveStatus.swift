@@ -1,6 +1,9 @@
 internal import Cluster
 package import Dataflow
 
+// Shows administrators how work moves between nodes: the progress of a running move, and a preview of a rebalance. Work
+// moves by vnode, which is a fixed share of all keys.
+
 /// The vnodes that are moving from one node to another, as the status lists them.
 package struct MoveLine: Sendable, Hashable, Codable {
     package var from: String?
@@ -113,7 +116,8 @@ extension NodeRuntime {
             }, notes: await hotKeys(load, next, showsKeys))
     }
 
-    /// The keys whose vnodes alone have more work than a worker's share, or more state than half of a node's.
+    /// Returns notes on the keys whose vnodes alone have more work than a worker's fair share, or more state than half
+    /// of a node's fair share.
     private func hotKeys(_ load: ClusterLoad, _ assignment: Assignment, _ showsKeys: (Relation) -> Bool) async
         -> [String]
     {

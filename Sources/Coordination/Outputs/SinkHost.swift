@@ -3,6 +3,9 @@ internal import Cluster
 internal import Dataflow
 internal import Log
 
+// Runs a sink as several tasks on several nodes, so that its rows need not all pass through the driver. `SinkTasks` on
+// the driver sends a `SinkRequest` for each step to the `SinkHost` of the task's node.
+
 /// The driver's call for one task of a sink.
 package struct SinkRequest: Sendable, Codable, Equatable {
     var call: SinkCall

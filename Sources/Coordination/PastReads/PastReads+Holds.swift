@@ -2,14 +2,17 @@ internal import Actors
 internal import Dataflow
 internal import Log
 
+// Applies holds to reads of earlier or pinned epochs. While a data quality rule (an expectation) with `ON VIOLATION
+// HOLD` is violated, the views behind it are held at their last good epoch, and a read of the past must not reveal the
+// bad rows either.
+
 extension NodeRuntime {
     /// The expectations that hold views now.
     package var viewHolds: [ViewHold] { served.serving?.holds.filter { !$0.isOfDeadLetters } ?? [] }
 
-    /// The hold whose epoch a read of these relations gets instead of `point`. nil if none of them is held there.
+    /// Returns the hold whose epoch a read of these relations gets instead of `point`, or nil if none is held there.
     ///
-    /// - Throws: `refused` if they were held at that point, and that hold has ended. Its last good epoch is then not
-    ///   known.
+    /// - Throws: `refused` if the relations were held at that point by an ended hold, whose good epoch is unknown.
     func hold(over relations: [RelationID], at point: ReadPoint, timeout: Duration) async throws(CoordinationError)
         -> ViewHold?
     {
@@ -42,7 +45,7 @@ extension PastReads {
         timeout: Duration
     ) async throws(CoordinationError) -> ViewRead {
         if hold.isOfDeadLetters { throw hold.refusal(of: relations, catalog) }
-        // A statement that writes must never take the old rows of a table for its present ones.
+        // A statement that writes must never mistake a table's old rows for its current rows.
         let views: [RelationID] = relations.filter { query?.inlined?.tables.contains($0) != true }
         if views.contains(where: { catalog[$0]?.isQueryable != true || catalog[$0]?.expectation != nil }) {
             throw CoordinationError(

@@ -4,6 +4,9 @@ package import Log
 internal import Logging
 internal import Synchronization
 
+// Serves queries at an earlier epoch or time, and transactions that read at one pinned epoch. The workers keep only
+// recent epochs, so `PastReads` computes older rows again from a snapshot and the log.
+
 extension NodeRuntime {
     /// Reads the rows of relations at an earlier point. If the point is a time, the epoch of the answer is `.min`.
     ///
@@ -106,7 +109,7 @@ extension NodeRuntime {
 
     private var state: ControlState { control.state }
 
-    /// Releases what is no longer needed, until the task is cancelled.
+    /// Releases ended pins and expired cached results, until the task is cancelled.
     func run() async {
         while !Task.isCancelled {
             if pins.isEmpty, recent.isEmpty { await signal.wait() } else { await signal.wait(atMost: .seconds(1)) }
@@ -188,8 +191,8 @@ extension NodeRuntime {
             !hasDeadLetters && lineage.part(of: past.logPosition).hasInput(of: lineage.part(of: logPosition))
         let epoch: Epoch = isSame ? past.epoch : logPosition.epoch
         let owners: [RelationID] = relations.compactMap { $0.ownerOfDeadLetters.map { RelationID($0) } }
-        // Shards that began with a snapshot must not be asked for the epochs that their catch-up has merged, because
-        // they would answer wrongly.
+        // Shards that were restored from a snapshot have caught up in steps that merged several epochs. They would
+        // answer wrongly for these epochs, so they must not be asked.
         let isSeen: Bool =
             views.allSatisfy { past.hasSeen(epoch, of: $0) }
             && owners.allSatisfy { (past.activeSince[$0] ?? past.activeSince.values.min() ?? 0) <= epoch }

@@ -3,7 +3,10 @@ package import Dataflow
 internal import Log
 internal import Reading
 
-/// The services that amendments and partial replays need from a node.
+// The node's operations for correcting data: dismissing dead letters (refused records), reading and replacing single
+// records, and partial replays, which compute only a slice of a view again. The statements and workflows that make
+// corrections are built from these steps.
+
 extension NodeRuntime {
     /// Builds a slice of some views again, and replaces that slice of their rows. Returns once queries see the result.
     ///
@@ -143,7 +146,7 @@ extension NodeRuntime {
         }
     }
 
-    /// Returns once this node has the changes that the driver has made.
+    /// Waits until this node has read the changes that the driver has made.
     package func readControlLog() async throws(CoordinationError) { try await control.readOn() }
 }
 

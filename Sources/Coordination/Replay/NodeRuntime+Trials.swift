@@ -4,6 +4,9 @@ internal import Control
 internal import Log
 internal import Reading
 
+// Tries planned tables and views on existing records, without changing the catalog. A dry run uses the results to
+// predict which records a new definition would refuse, and what building its views would cost.
+
 extension NodeRuntime {
     /// Reads the newest records of a table's topic as each of `schemas` would, which need not be in the catalog. Also
     /// returns the topic's number of records. Returns nil if no epoch is committed yet.
@@ -52,7 +55,7 @@ extension NodeRuntime {
     func setup(of graph: [GraphNode], _ tables: [OperatorID: (schema: TableSchema, like: RelationID)]) -> DataflowSetup
     {
         var setup = DataflowSetup(nodes: graph, sources: [])
-        // Nothing is known of the readers of a table that was dropped meanwhile.
+        // A table that was dropped meanwhile has no topic here, so its source is left out.
         for topic in control.state.topics(of: tables.values.map(\.like)) {
             var source = DataflowSetup.Source(topic, tables: [])
             for (node, own) in tables.sorted(by: { $0.key < $1.key }) {

@@ -2,10 +2,14 @@ internal import Actors
 package import Dataflow
 internal import Log
 
+// Finds the calls of recorded functions that a planned graph would make, without making them. A recorded function calls
+// a model or a service, and a row waits until its answer is in the log. So a replay that is left with waiting rows
+// shows which answers are missing.
+
 extension NodeRuntime {
     /// Replays a graph up to the epoch that queries see. Returns the messages of its rows that wait for an answer.
     ///
-    /// - Parameter catalog: it has the graph's tables, which may be those of a release that is only planned.
+    /// - Parameter catalog: a catalog with the graph's tables, which may be those of a release that is only planned.
     package func questions(of graph: [GraphNode], in catalog: CatalogState) async throws(CoordinationError) -> [String]
     {
         guard !graph.isEmpty else { return [] }

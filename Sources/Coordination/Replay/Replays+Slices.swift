@@ -3,6 +3,9 @@ package import Dataflow
 package import Log
 internal import Reading
 
+// Reads a chosen part (a slice) of a table's records from the log, for a replay that computes only a part of a view.
+// The records are held against deletion during the read.
+
 extension NodeRuntime {
     /// Reads a slice of a table's records below a frontier. Returns also where each partition now begins, if the table
     /// has lost its first records.

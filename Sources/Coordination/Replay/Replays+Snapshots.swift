@@ -2,8 +2,11 @@ internal import Actors
 internal import Dataflow
 internal import Log
 
+// Checks that a snapshot is correct, and not only readable. The views are computed once from the log and once from the
+// snapshot, and their row counts and checksums are compared.
+
 extension Replays {
-    /// Compares a snapshot that the caller holds with the log. Returns how many materialised views it has.
+    /// Compares a snapshot, which the caller must hold, with the log. Returns the number of views compared.
     ///
     /// - Throws: ``CoordinationError`` that names the first view with other rows.
     func compare(_ snapshot: SnapshotManifest) async throws(CoordinationError) -> Int {

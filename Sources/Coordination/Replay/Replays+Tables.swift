@@ -2,8 +2,11 @@ internal import Actors
 internal import Dataflow
 internal import Log
 
+// Computes all rows of tables by replaying their records, within a memory limit. This is the fallback for a query that
+// can neither read a table from the workers nor scan its log page by page.
+
 extension Replays {
-    /// All rows of tables at a log position, for a query that needs them at once and finds them in no shards.
+    /// Returns all rows of these tables at a log position.
     func rows(of tables: [RelationID], at logPosition: LogPosition) async throws(CoordinationError) -> [RelationID:
         [Delta]]
     {

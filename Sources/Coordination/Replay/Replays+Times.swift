@@ -2,6 +2,9 @@ internal import Actors
 internal import Dataflow
 internal import Log
 
+// Finds the event times that old records have reached, before the retention deletes these records. The times decide
+// which later records are late, so they must outlive the records.
+
 extension Replays {
     /// Replays the records below these offsets in the tables that can have late records, and returns the reports with
     /// their event times.

@@ -3,15 +3,20 @@ internal import Cluster
 package import Dataflow
 internal import Log
 
+// The fast path for small queries. Such a query is compiled into a `QueryProgram`, a list of steps that read few rows
+// straight from the shards (the workers' stores of rows). The program runs on the session's thread, with a
+// `LookUpTicket` that names an epoch and says where the shards are. If a shard declines, or a node is too slow, the
+// query falls back to the general query engine.
+
 /// The result of running a ``QueryProgram``, and what the run cost.
 package struct ProgramOutcome: Sendable {
-    /// The result, or nil if the query must run in the ordinary way.
+    /// The result, or nil if the query must run in the general query engine.
     package var result: QueryResult?
     /// Set if the run has only stopped because it would have had to wait.
     package var wouldWait: Bool = false
     /// How many rows the shards have looked at.
     package var examined: Int = 0
-    /// How many steps have asked other nodes.
+    /// How many of the program's reads had to ask other nodes.
     package var roundTrips: Int = 0
 
     package init(result: QueryResult? = nil) { self.result = result }
@@ -74,7 +79,7 @@ extension LookUpTicket {
         guard workers.allSatisfy({ place.shards[$0] != nil }) else { return nil }
         var all = ShardRead.FoundRows()
         for worker in workers {
-            // A view has a shard of errors only where its operators run.
+            // The shard with a view's failed rows exists only on the workers that run the view's operators.
             guard let shard: ViewShard = (read.isOfErrors ? place.errors : place.shards)[worker] else { continue }
             let outcome: ShardRead.ReadOutcome? = shard.readAtOnce(read, asOf: epoch)
             guard case .found(let finding) = outcome else { return outcome }
@@ -121,8 +126,8 @@ extension LookUpTicket {
 }
 
 extension NodeRuntime {
-    /// How long a step waits for another node. After that the query runs in the ordinary way, which can wait for a
-    /// recovery.
+    /// How long a read waits for another node. After that, the query runs in the general query engine, which can wait
+    /// for a recovery.
     private nonisolated static let stepLimit: Duration = .seconds(2)
 
     /// Runs a program at the ticket's epoch. Local rows are read on the caller's thread, and others are fetched.
@@ -139,7 +144,8 @@ extension NodeRuntime {
         }
         outcome.examined = run.examined
         guard case .answered(let result) = progress else { return outcome }
-        // As for other queries, the lease is checked after the read.
+        // A node may answer only while it has its lease, which proves that it has read the control log recently. As for
+        // other queries, the lease is checked after the read.
         let holdsLease: Bool = ticket.isValid ? true : await reads.mayAnswer
         if holdsLease { outcome.result = result }
         return outcome

@@ -2,9 +2,13 @@ internal import Actors
 internal import Dataflow
 internal import Log
 
+// Keeps failed rows from misleading a query. A row that fails in a view becomes a dead letter and is missing from the
+// result, which can make a count or a `NOT EXISTS` wrong. These functions find out whether a query is affected, and
+// refuse reads of views that such dead letters hold back.
+
 extension CatalogState {
-    /// For each view whose missing rows could mislead the reader of a query, the views in which they may have failed,
-    /// the nearest first. Other queries are spared the read of the dead letters.
+    /// Returns, for each view whose missing rows could mislead the query's reader, the views in which rows may have
+    /// failed, the nearest first. The result is empty for other queries, which then need not read dead letters.
     func sourcesOfMissingRows(in relations: [RelationID], _ query: QueryPlan?, _ read: ViewRead)
         -> [RelationID: [RelationID]]
     {

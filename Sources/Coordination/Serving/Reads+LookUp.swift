@@ -2,6 +2,8 @@ internal import Actors
 package import Dataflow
 package import Log
 
+// The fast path for reading one row of a view by its key. It needs no query plan, and asks only one worker.
+
 /// The answer to a ``LookUp``: one row or none.
 package struct FoundRow: Sendable {
     package var view: RelationID
@@ -49,7 +51,7 @@ extension Reads {
         } catch {
             return nil
         }
-        // As for queries, the lease is checked after the read.
+        // As for queries, the node's lease (its proof of a recent read of the control log) is checked after the read.
         guard membership.holdsLease, !served.isOutlived,
             found.allSatisfy({ $0.columns.starts(with: relation.columns) { $0.type == $1.type } })
         else { return nil }

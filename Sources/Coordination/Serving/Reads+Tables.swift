@@ -4,7 +4,9 @@ internal import Dataflow
 internal import Log
 internal import Reading
 
-/// Reads tables for queries. A table with a key is kept in shards, and a table without a key is scanned in the log.
+// Lets queries scan tables without a key. Only the rows of tables with a key are kept by the workers, so other tables
+// are decoded from the log, and this file limits such a scan to the partitions and offsets that the query needs.
+
 extension Reads {
     /// Refuses to read a virtual topic that no view or sink has read yet, because nothing has computed its records.
     func checkIsRead(_ id: RelationID, _ frontier: Frontier) throws(CoordinationError) {
@@ -86,7 +88,7 @@ extension Reads {
         try await context.once { () async throws(LogError) in try await context.log.offset(partition, atOrAfter: time) }
     }
 
-    /// The values that a column of whole numbers or times may have.
+    /// Converts the range of a column of whole numbers or times into a half-open range of integers.
     private static func integers(_ range: ColumnRange?) -> Range<Int64> {
         func number(_ bound: ColumnRange.Bound?, adding: (Bool) -> Bool) -> Int64? {
             guard let bound else { return nil }

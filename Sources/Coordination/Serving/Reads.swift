@@ -4,6 +4,9 @@ package import Dataflow
 package import Log
 internal import Logging
 
+// Collects the rows that a query needs from the workers of all nodes and from the log, all at one committed epoch. A
+// fragment is the part of a query that runs where the rows are, so that less data travels.
+
 /// The rows of relations at one committed epoch.
 package struct ViewRead: Sendable {
     package var epoch: Epoch
@@ -26,8 +29,8 @@ package struct ViewRead: Sendable {
     package var scans: [RelationID: any RowPages] = [:]
     /// The hold, if an expectation keeps the relations at an earlier epoch. The rows are then that epoch's.
     package var hold: ViewHold?
-    /// The views that lacked failed rows at this epoch, each with the nearest view that had dead letters. It names only
-    /// those that the query aggregates or searches for missing partners, or in which it has found nothing.
+    /// The views that lacked failed rows at this epoch, each with the nearest view that had dead letters. A view is
+    /// named only if the query aggregates it, searches it for missing partners, or has found nothing in it.
     package var incomplete: [RelationID: RelationID] = [:]
     /// For a read of an earlier epoch: the dead letters of that epoch that can hold the relations.
     var holdingLetters: HoldingLetters = [:]
@@ -140,8 +143,8 @@ package struct ViewRead: Sendable {
         }
     }
 
-    /// The last rows of views that are suspended or being built again. nil if there are none among the relations. They
-    /// are never mixed with newer rows.
+    /// Returns the last rows of views that are suspended or being built again, or nil if none of the relations is such
+    /// a view. These rows are never mixed with newer rows.
     private func staleRows(
         _ relations: [RelationID], for query: QueryPlan?, after: Frontier, before deadline: ContinuousClock.Instant
     ) async throws(CoordinationError) -> ViewRead? {
@@ -373,7 +376,7 @@ package struct ViewRead: Sendable {
         id.ownerOfDeadLetters.flatMap { catalog[RelationID($0)] }.flatMap { SinkDefinition($0, state.catalog) }
     }
 
-    /// The part of a sink's dead letters that its target has refused. No epoch covers it.
+    /// Returns the dead letters of a sink that its target has refused. They are read from the log, outside any epoch.
     private func skippedRows(in id: RelationID) async throws(CoordinationError) -> [Delta] {
         guard let sink: SinkDefinition = sink(withDeadLetters: id) else { return [] }
         let reservation = context.configuration.memory.share(.queries)

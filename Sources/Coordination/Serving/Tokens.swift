@@ -4,6 +4,9 @@ internal import Dataflow
 package import Log
 internal import Synchronization
 
+// Read-your-writes tokens. A client gets a token with each answer and push, and passes it to a later query, which then
+// waits until the views have caught up with that point of the log.
+
 /// The tokens that clients get with answers and pushes. A token names one point of the log, so it has a fixed size:
 ///
 /// | token | names | as a frontier |
@@ -20,7 +23,7 @@ extension Frontier {
         self[SystemTopic.epochs] = epoch.rawValue
     }
 
-    /// nil if the text is no token.
+    /// Parses a client's token. Fails if the text is no token.
     package init?(clientToken text: String) {
         let digits = Array(text.utf8.dropFirst())
         func number(_ range: Range<Int>) -> Int64? {
@@ -133,7 +136,7 @@ extension NodeRuntime {
         served.lasting(frontier, isOneAppend: isOneAppend)
     }
 
-    /// The token of an answer. If `points` has more than one, this waits for an epoch that covers them all.
+    /// Returns the token of an answer. If `points` names more than one point, waits for an epoch that covers them all.
     package nonisolated func token(covering points: Frontier, timeout: Duration) async -> String {
         if let token: String = points.shortToken { return token }
         return await served.token(covering: points, timeout: timeout)

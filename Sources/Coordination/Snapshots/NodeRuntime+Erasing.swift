@@ -207,7 +207,7 @@ extension NodeRuntime {
     /// On the driver: the epoch up to which each sink has written all changes.
     package func writtenEpochs() async -> [String: Epoch] { await sinks.writtenEpochs() }
 
-    /// Makes a whole snapshot, and deletes all that have state from before now. Returns whether their files are gone.
+    /// Makes a whole snapshot, and deletes all snapshots with older state. Returns whether their files are gone.
     package func replaceSnapshots() async throws(CoordinationError) -> Bool {
         guard let store: SnapshotStore = snapshots.store else { return true }
         // Once this snapshot is made, a change that was just decided has taken effect.

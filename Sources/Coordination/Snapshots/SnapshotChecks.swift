@@ -3,6 +3,8 @@ internal import Dataflow
 package import Log
 internal import Logging
 
+// Verifies snapshots, so that damage is found before a recovery depends on them.
+
 /// The result of verifying a snapshot: the totals of its files, all of which were read.
 package struct SnapshotCheck: Sendable, Hashable, Codable {
     package var epoch: Epoch

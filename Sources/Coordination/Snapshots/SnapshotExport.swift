@@ -1,6 +1,9 @@
 internal import Actors
 internal import Log
 
+// Exports a snapshot as one file, which can be kept elsewhere and imported if the snapshot's own files are lost. The
+// file's header lets an import check that the snapshot belongs to the log.
+
 /// The header of a ``SnapshotArchive``, which says which snapshot of which log it contains. This is a stored format.
 struct SnapshotLabel: Codable {
     /// The log's identity.
@@ -89,7 +92,7 @@ extension Snapshots {
         return try await context.once { () async throws(LogError) in try await log.identity() }
     }
 
-    /// ``SnapshotLabel/times``, as far as the log still has these records.
+    /// Returns the values for ``SnapshotLabel/times``, as far as the log still has these records.
     func lastTimes(of manifest: SnapshotManifest) async throws(CoordinationError) -> [String: Int64] {
         let stored = Set(control.state.orderedTopics.filter(\.plan.origin.isStored).flatMap(\.partitions))
         guard let frontier: Frontier = control.state.frontier(of: manifest) else {

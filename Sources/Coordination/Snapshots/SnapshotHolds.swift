@@ -3,6 +3,9 @@ internal import Cluster
 internal import Log
 internal import Logging
 
+// Holds: the reservations with which a reader keeps snapshot files and records from being deleted. The reader and the
+// deleter may be different processes, so holds are shared through a topic of the log.
+
 /// The snapshot files and the records that one reader needs until it is done. This is a stored format.
 struct SnapshotHold: Hashable, Sendable, Codable {
     /// A description of the reader for messages, such as "a query".
@@ -69,8 +72,8 @@ struct SnapshotHold: Hashable, Sendable, Codable {
 
     // MARK: Readers
 
-    /// Takes a hold. Whatever the hold names, and ``ControlLog/state`` still has when this returns, is safe from
-    /// deletion until ``release(_:)``.
+    /// Takes a hold. A file or record that the hold names is safe from deletion until ``release(_:)``, provided that
+    /// ``ControlLog/state`` still has it when this call returns.
     func take(_ hold: SnapshotHold) async {
         add(hold)
         // A single node is the only one that deletes, so it need not write the hold to the log.
@@ -155,7 +158,7 @@ struct SnapshotHold: Hashable, Sendable, Codable {
         }
     }
 
-    // MARK: Whoever deletes
+    // MARK: Deleters
 
     /// Returns the holds of all processes. Call this after the control log has accepted the deletion.
     func all() async throws(CoordinationError) -> [SnapshotHold] {
@@ -182,7 +185,7 @@ struct SnapshotHold: Hashable, Sendable, Codable {
                     if batches.isEmpty { break }
                     for batch in batches { take(batch) }
                 } catch {
-                    // Another node has trimmed it meanwhile.
+                    // Another node has trimmed the topic meanwhile.
                     guard error.code == .offsetOutOfRange, let later = try await log.bounds([partition])[partition],
                         later.earliest > bounds.earliest
                     else { throw error }

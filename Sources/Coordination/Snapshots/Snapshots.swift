@@ -4,6 +4,9 @@ internal import Dataflow
 package import Log
 internal import Logging
 
+// Manages the life of snapshots on a node: writing them, choosing one to start from, and deleting old ones. A snapshot
+// saves the state of all operators at one epoch, so that a recovery need not replay the whole log.
+
 /// One snapshot, as it is listed for administrators.
 package struct SnapshotLine: Sendable, Hashable, Codable {
     package var epoch: Epoch
@@ -209,7 +212,8 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
         return SnapshotStore(folder: store.folder, bucket: store.bucket)
     }
 
-    /// A worker could not read the snapshot's files. The next generation begins with an older one.
+    /// Notes that a worker could not read a snapshot's files, so that the next generation begins with an older
+    /// snapshot.
     func giveUp(_ epoch: Epoch, _ error: CoordinationError, isDamage: Bool) {
         unreadable.formUnion(state.snapshots.filter { $0.epoch == epoch })
         for manifest in state.snapshots where manifest.epoch == epoch && isDamage {
@@ -325,7 +329,8 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
         guard let store else { return }
         do {
             let files = try await store.names()
-            // If an import has brought some of them, its record is in the log by now.
+            // An import may have brought some of these files. Its record is in the control log by now, so that is read
+            // first.
             try await control.readOn()
             let checkpoints: [SnapshotManifest] = state.snapshots.last?.checkpoints?.map(\.manifest) ?? []
             let unkept = files.subtracting((state.snapshots + checkpoints).flatMap(\.allFiles))
@@ -362,7 +367,7 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
         return gone + surplus
     }
 
-    // MARK: Operators
+    // MARK: Administration
 
     var lines: [SnapshotLine] { state.snapshots.map { SnapshotLine($0, damage: damage[$0]) } }
 
@@ -375,7 +380,7 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
     /// nothing about the store.
     func forgetUnwritten() { unwritten = nil }
 
-    /// Whether a start needs more than the newest snapshot can give.
+    /// Whether the newest snapshot is damaged, or does not cover all committed records.
     var isBehind: Bool {
         let epochs = generation.progress
         return state.snapshots.last?.frontier != epochs.committed.frontier.token || epochs.isSnapshotDamaged

@@ -3,6 +3,9 @@ internal import Log
 internal import Logging
 internal import Synchronization
 
+// Tells administrators when the log has a problem, such as a full disk. `WatchedLog` wraps the log and reports the
+// result of each call to `LogHealth`, whose verdict the status shows.
+
 /// A problem with the log.
 package struct LogTrouble: Sendable, Hashable, Codable {
     package enum Kind: String, Sendable, Hashable, Codable, CaseIterable {

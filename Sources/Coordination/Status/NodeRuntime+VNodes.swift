@@ -1,5 +1,8 @@
 internal import Cluster
 
+// Lists which worker owns each vnode (a fixed share of all keys), so that administrators can see how the work is
+// spread.
+
 extension NodeRuntime {
     /// The owner of each vnode, in their order. Empty for a node that never joins a cluster.
     package func vnodeOwners() -> [(node: String, worker: Int)] {

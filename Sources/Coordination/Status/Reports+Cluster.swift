@@ -3,7 +3,8 @@ internal import Cluster
 internal import Dataflow
 internal import Log
 
-/// Builds the ``ClusterStatus`` and the cluster's metrics.
+// Builds the `ClusterStatus` and the cluster's metrics for administrators, from the control log and from gossip.
+
 extension Reports {
     func cluster() -> ClusterStatus {
         let cluster = state.cluster

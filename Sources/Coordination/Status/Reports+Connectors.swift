@@ -3,7 +3,9 @@ internal import Cluster
 internal import Dataflow
 internal import Log
 
-/// The status of the connectors of tables and sinks.
+// Collects the status of the connectors of tables and sinks. Their tasks run on different nodes, so this node asks the
+// others, and merges the answers into one status for each relation.
+
 extension Reports {
     /// The status of the tasks that this node runs, including those of sinks.
     func ownConnectors() async -> [String: ConnectorStatus] {

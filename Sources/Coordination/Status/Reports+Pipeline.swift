@@ -2,6 +2,9 @@ internal import Actors
 package import Dataflow
 internal import Log
 
+// Builds the `PipelineStatus`, which `dataprism status` shows: the views, sources, sinks, memory and warnings. Only the
+// driver (the node that runs the epochs) knows all of it, so other nodes ask the driver first.
+
 /// The statistics of views' operators since the generation began, summed over the nodes.
 package struct OperatorFacts: Sendable {
     /// For each view, its operators in order of id, including those that it shares with other views.
@@ -11,7 +14,6 @@ package struct OperatorFacts: Sendable {
     package var nodesAnswered = 0
 }
 
-/// Builds the ``PipelineStatus``.
 extension Reports {
     /// The pipeline's status from the node that drives the epochs, or from this node if that one cannot be reached.
     func driversPipeline(isBrief: Bool = false) async -> PipelineStatus {
@@ -54,7 +56,8 @@ extension Reports {
         return status
     }
 
-    /// What holds up new rows, moves and snapshots. The phase does not show it, because queries are answered meanwhile.
+    /// Warnings about problems that hold up new rows, moves or snapshots. The node's phase does not show these
+    /// problems, because queries are still answered.
     private var hindrances: [String] {
         var found: [String] = membership.pause.map { [$0] } ?? state.pluginWarnings
         if let problem: String = ColdDisk.shared?.problem {
@@ -110,8 +113,8 @@ extension Reports {
     func nodeStatus() async -> PipelineStatus {
         let facts = await generation.part?.member.facts() ?? MemberFacts()
         var connectors: [String: ConnectorStatus] = await connectorStatus([:])
-        // The changes that wait for a sink lie on all nodes. Those are asked only if a sink is more than a second
-        // behind.
+        // The changes that wait for a sink are spread over all nodes. The other nodes are asked only if a sink is more
+        // than a second behind.
         if context.cluster != nil, sinks.names.contains(where: { connectors[$0]?.lag ?? 0 > 1_000_000 }) {
             connectors = sinks.adding(await generation.part?.group.facts(), to: connectors)
         }
@@ -227,7 +230,7 @@ extension Reports {
     private func sourceStatus(_ ages: [String: Int64]) -> [String: PipelineStatus.Source] {
         var sources: [String: PipelineStatus.Source] = [:]
         let watermarks = epochs.reports.watermarks(state)
-        // What a snapshot covers is no lag, even while it is being loaded.
+        // Records that a snapshot covers do not count as lag, even while the snapshot is being loaded.
         let restored = epochs.restored
         for topic in state.orderedTopics {
             let lag = topic.partitions.reduce(Int64(0)) {

@@ -2,6 +2,9 @@ package import Actors
 package import Dataflow
 package import Log
 
+// The interface through which live queries follow the changes of relations from one committed epoch to the next. Most
+// calls are forwarded to `Subscriptions`.
+
 /// What a live query gets for each step: a committed epoch, and how its relations have changed up to that epoch.
 package struct EpochChanges: Sendable {
     package enum RelationChange: Sendable {
@@ -22,7 +25,6 @@ package struct EpochChanges: Sendable {
     package var stopped: Set<RelationID> = []
 }
 
-/// The services that live queries need from a node. Most are forwarded to ``Subscriptions``.
 extension NodeRuntime {
     /// Notified at each commit, and at each record of the control log.
     package nonisolated var commitSignal: AsyncSignal { subscriptions.signal }
@@ -63,7 +65,8 @@ extension NodeRuntime {
         reads.connectors.loadingTables(under: relations, at: point)
     }
 
-    /// For each of these relations, the tables under it that lack records, and whether it has others.
+    /// Returns, for each of these relations, its input tables that lack records, and whether it also reads other
+    /// tables.
     ///
     /// - Parameter point: nil for the newest epoch.
     package func stoppedTables(under relations: [RelationID], at point: (epoch: Epoch, frontier: Frontier)?)
@@ -94,7 +97,7 @@ extension NodeRuntime {
         try await subscriptions.keptChanges(of: relation, after: epoch, upTo: end)
     }
 
-    /// An earlier epoch, for reads that must not replay it. nil if the shards cannot have it.
+    /// Pins an earlier epoch for reads that must not replay it. Returns nil if the shards cannot have that epoch.
     package func keptEpoch(_ epoch: Epoch, of relations: [RelationID]) async throws(CoordinationError) -> PinnedEpoch? {
         try await subscriptions.keptEpoch(epoch, of: relations)
     }

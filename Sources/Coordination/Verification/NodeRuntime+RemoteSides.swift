@@ -246,7 +246,7 @@ extension NodeRuntime {
         other.project(rows)
     }
 
-    /// The differences whose rows are still the same, on both sides.
+    /// Returns the differences whose rows have not changed since, on either side.
     @concurrent private nonisolated static func unchanged(
         _ different: [Delta], _ own: SlicedRows, _ other: any RemoteSide, _ comparison: RowComparison
     ) async throws(ConnectorError) -> [Delta] {
@@ -258,7 +258,7 @@ extension NodeRuntime {
         return comparison.rows(different, among: before.filter { now[$0.key] == $0.value })
     }
 
-    /// Returns when the copy has all that its original has now.
+    /// Waits until the copy has all changes that its original has now.
     private func catchUp(_ relation: Relation, with other: any RemoteSide) async throws {
         let hasPassed: RemoteSide.Barrier? = try await other.barrier()
         let began: ContinuousClock.Instant = .now

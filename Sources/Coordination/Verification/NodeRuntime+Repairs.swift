@@ -3,6 +3,9 @@ internal import Dataflow
 internal import Log
 internal import Reading
 
+// Repairs a source's table after `VERIFY` has found that it differs from the table that it copies from another system.
+// Either the differing rows are appended, or the source reads everything again.
+
 extension NodeRuntime {
     /// Repairs a source's table: appends the remote rows of the keys that differ, and deletes the keys that the remote
     /// side lacks. That may race with the task's own append, so the caller must compare again.

@@ -3,6 +3,9 @@ package import Dataflow
 internal import Log
 internal import Logging
 
+// Implements `VERIFY`, which computes a view again from the log and compares the result with the rows that queries get.
+// It finds wrong rows while the pipeline keeps running.
+
 extension NodeRuntime {
     /// Computes a materialized view or a table with a key anew, and compares its rows at one epoch. Compares a source
     /// or a sink with its other side.
@@ -164,7 +167,7 @@ extension NodeRuntime {
 
     // MARK: Comparing
 
-    /// Compares at least these vnodes. If their state does not fit into memory, it takes one half after the other.
+    /// Compares at least these vnodes. If their state does not fit into memory, the range is halved until it does.
     private func compare(_ id: RelationID, _ vnodes: Range<Int>, into found: inout Verification)
         async throws(CoordinationError)
     {
@@ -192,8 +195,8 @@ extension NodeRuntime {
         }
     }
 
-    /// Returns the slice of a view that computes these vnodes, or nil if the view must be computed whole. That is so if
-    /// the replay begins with a snapshot, which has all vnodes.
+    /// Returns the slice of a view that computes these vnodes, or nil if the view must be computed whole. A replay that
+    /// begins with a snapshot computes the whole view, because the snapshot has all vnodes.
     private func cut(of id: RelationID, _ vnodes: Range<Int>) -> VNodeSlice? {
         guard vnodes.count < VNode.count, let node: OperatorID = state.catalog[id]?.node, !state.readsCutTable(id)
         else { return nil }

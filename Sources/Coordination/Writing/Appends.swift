@@ -4,6 +4,9 @@ package import Dataflow
 package import Log
 package import Reading
 
+// The write path for the records that clients push: it checks them, assigns them to partitions, and appends them to
+// their topic. Idempotency keys make it safe for a client to retry.
+
 /// A client's idempotency key for one append. A retry with the same key gets the answer of the first attempt.
 package struct AppendKey: Sendable, Equatable {
     /// The key that the client has chosen, of at most 128 bytes.

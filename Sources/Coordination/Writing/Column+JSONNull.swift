@@ -1,6 +1,9 @@
 package import Dataflow
 internal import Reading
 
+// Keeps the JSON value `null` apart from SQL's NULL when rows are written as JSON records. Both would be written as
+// `null`, so the JSON value is replaced by a marker first.
+
 extension Column {
     /// Whether the column has the JSON value `null`, as a value or as an element of an array.
     package var hasJSONNull: Bool {

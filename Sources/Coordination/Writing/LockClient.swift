@@ -6,6 +6,9 @@ internal import Logging
 package import Reading
 internal import Synchronization
 
+// The client side of transactions' write locks. The locks of a cluster are kept by its driver (the node that runs the
+// epochs), so a transaction on any node holds a `TableLock`, and `LockClient` sends its requests to the driver.
+
 /// The write locks of one transaction. While a transaction has a topic's lock, no other transaction changes the topic.
 ///
 /// Get a value from ``NodeRuntime/makeLock()``, and call ``take(_:waits:until:)`` for each topic. A commit or
@@ -263,7 +266,8 @@ package final class TableLock: Sendable {
         }
     }
 
-    /// Waits a little if another driver may soon be there. Otherwise it throws the error.
+    /// Waits a little if the error says that the driver is changing. Throws any other error, and throws once `end` has
+    /// passed.
     private func retry(after error: CoordinationError, until end: ContinuousClock.Instant)
         async throws(CoordinationError)
     {
