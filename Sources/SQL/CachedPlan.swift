@@ -9,7 +9,7 @@ package final class CachedPlan: Sendable {
     package struct Entry: Sendable {
         /// nil if the statement must be bound with its values for each run.
         package var bound: BoundStatement?
-        /// The session's number for all that a plan depends on.
+        /// The session's generation, a number that stands for everything that a plan depends on.
         package var generation: Int
         /// See ``Parameters/fixed``.
         package var fixed: [Int: Datum]
@@ -22,7 +22,7 @@ package final class CachedPlan: Sendable {
     }
 
     package let parameters: [ColumnSchema]
-    /// What the client was told. nil if the statement gives no rows.
+    /// The columns that were described to the client. nil if the statement gives no rows.
     package let columns: [ColumnSchema]?
     private let kept: Mutex<Entry?> = Mutex(nil)
 

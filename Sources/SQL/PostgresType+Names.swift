@@ -1,6 +1,7 @@
 package import Dataflow
 
-/// Types and defaults as the catalogue prints them.
+/// Prints types, defaults and generated columns as PostgreSQL's catalogue does, and gives relations their OIDs. Tools
+/// that inspect `pg_catalog` expect exactly these forms.
 extension PostgresType {
     /// The name that SQL has for it.
     package var title: String {

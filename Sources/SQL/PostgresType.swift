@@ -1,6 +1,7 @@
 package import Dataflow
 
-/// A type as PostgreSQL's protocol and catalogue name it.
+/// A data type as PostgreSQL's protocol and catalogue identify it, by its OID and name. This file maps Dataprism's
+/// types to these and back, so that PostgreSQL's clients can read the results.
 package struct PostgresType: Hashable, Sendable {
     package let oid: UInt32
     package let arrayOID: UInt32
@@ -68,7 +69,7 @@ extension DataType {
         return element == nil ? found.oid : found.arrayOID
     }
 
-    /// nil for a type that we do not have.
+    /// Returns nil for a type that Dataprism does not have.
     package init?(oid: UInt32) {
         guard let found: PostgresType = PostgresType.all.first(where: { $0.oid == oid || $0.arrayOID == oid }) else {
             return nil

@@ -1,7 +1,7 @@
 internal import Dataflow
 
-/// A request for rows of one relation, built from values. It becomes a syntax tree directly, so no name or value is
-/// ever read as SQL. Only ``condition`` is.
+/// A request for rows of one relation, for callers that have names and values instead of SQL text. It becomes a syntax
+/// tree directly, so no name or value is ever read as SQL. Only ``condition`` is parsed.
 package struct RowQuery: Sendable {
     package var relation: String
     /// Empty means all columns.
@@ -105,7 +105,7 @@ package enum SQLText {
         guard let header = CreateHeader(statement), let range: Range<Int> = source.rangeOfName(at: header.name.location)
         else { return statement }
         guard header.kind == .function else { return source.applying([TextEdit(range, with: typed(name, in: schema))]) }
-        // Its own search path may begin with another schema than `public`.
+        // A function's own search path may begin with another schema than `public`.
         let isQualified: Bool = header.name.qualifier != nil || schema != Namespace.standard
         let whole: String = (isQualified ? typed(schema) + "." : "") + typed(String(name.prefix { $0 != "(" }))
         return source.applying([TextEdit(range, with: whole)])

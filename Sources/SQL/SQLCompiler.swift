@@ -1,5 +1,8 @@
 package import Dataflow
 
+// The entry point of the SQL compiler, `SQLCompiler`, and the two forms in which it returns a statement: parsed, and
+// then bound to a catalog.
+
 /// A statement that was parsed but not bound.
 package struct ParsedStatement: Sendable {
     /// The statement as typed, without the text around it.
@@ -8,7 +11,8 @@ package struct ParsedStatement: Sendable {
     package let position: Int
     var syntax: StatementSyntax
     let map: SourceMap
-    /// Whether it was built from values. It is bound in no time, so it needs none of the compiler's threads.
+    /// Whether the statement was built from values. It is then bound in no time, so it needs none of the compiler's
+    /// threads.
     package var isPlain = false
     /// The zone in which its times are read and its functions work.
     package var style: TextStyle = TextStyle.standard
@@ -60,7 +64,7 @@ package indirect enum BoundStatement: Sendable {
     case write(WritePlan)
     /// The lines of a plan.
     case explain([String])
-    /// A query to run, and the lines of its plan. What its operators did is added to them.
+    /// A query to run, and the lines of its plan, to which the operators' statistics are added afterwards.
     case analyze(QueryPlan, relations: [RelationID], ExplainedPlan)
     case show(ShowResult)
 }

@@ -1,9 +1,10 @@
 package import Dataflow
 
-/// A statement about the session, not about relations.
+/// A parsed statement that concerns the client's session and not relations, such as BEGIN, SET or PREPARE. The compiler
+/// does not bind it, but leaves it to the session.
 package enum SessionCommand: Sendable {
     case transaction(TransactionCommand)
-    /// All of its work is in ``ParsedStatement/transfer``.
+    /// A statement of a cursor or of COPY whose whole work is in ``ParsedStatement/transfer``.
     case transfer
     /// `SET`. A value of nil means the default.
     case set(name: String, String?, isLocal: Bool)
@@ -13,7 +14,7 @@ package enum SessionCommand: Sendable {
     /// `UNLISTEN`. nil means all channels.
     case unlisten(String?)
     case discardTemporary
-    /// It concerns what a session never has here.
+    /// A statement about something that a session never has here. It only answers with its tag.
     case nothing(tag: String)
     /// The statement's text, with `$1` and so on for its arguments.
     case prepare(name: String, text: String, types: [ColumnSchema])

@@ -1,4 +1,5 @@
-/// A statement that begins, ends or shapes a transaction.
+/// A parsed statement that begins, ends or configures a transaction, such as BEGIN, COMMIT or SAVEPOINT. The session
+/// carries it out.
 package enum TransactionCommand: Hashable, Sendable {
     case begin(TransactionModes, tag: String)
     /// With `isChained`, another transaction with the same modes begins.

@@ -1,5 +1,6 @@
-/// What a statement asks of the client's connection: cursors and COPY. The statement itself is the query whose rows
-/// are meant, or ``SessionCommand/transfer`` if there is none.
+/// The part of a cursor statement or of COPY that tells the client's connection how to transfer rows. The
+/// ``ParsedStatement`` that has this value is the query whose rows are meant, or ``SessionCommand/transfer`` if there
+/// is no query.
 package enum Transfer: Sendable {
     case declare(String, CursorOptions)
     /// With `isMove`, only the number of rows is sent.
@@ -13,7 +14,7 @@ package enum Transfer: Sendable {
 package struct CursorOptions: Sendable {
     package var isBinary: Bool = false
     package var scrolls: Bool = false
-    /// It outlives its transaction.
+    /// Whether the cursor outlives its transaction.
     package var isHeld: Bool = false
 }
 

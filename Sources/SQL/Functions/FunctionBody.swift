@@ -1,5 +1,8 @@
 internal import Dataflow
 
+// Inlines the functions that users write in SQL. The binder puts the function's body in the place of each call, as an
+// expression, a sub-query or rows in FROM, so the dataflow never calls such a function at run time.
+
 /// The body of a function that is written in SQL, with what the binder needs in order to inline it in place of a call.
 struct FunctionBody {
     let syntax: FunctionSyntax
@@ -13,7 +16,7 @@ struct FunctionBody {
     /// The qualifier under which the parameters have the names `$1` and so on.
     static let numbered: String = "$"
 
-    /// Each parameter twice: by its name, and by its number.
+    /// The names that the body can use. Each parameter is there twice: by its name, and by its number.
     fileprivate var scope: Scope {
         let named: [Scope.Column] = head.parameters.map {
             Scope.Column(table: head.name, name: $0.name ?? "", type: $0.type, isNullable: true)
@@ -62,10 +65,11 @@ struct FunctionBody {
 
 /// Inlines functions in SQL. Their arguments are expressions of the query that calls them.
 extension QueryBinder {
-    /// A call doubles what it names twice, so a few nested ones could fill the memory.
+    /// The limit on the size of inlined calls. A call doubles an argument that its body names twice, so a few nested
+    /// calls could fill the memory.
     private static let nodesMax: Int = 20_000
 
-    /// Finds the errors of a new function, and what it reads.
+    /// Binds a new function's body, to find its errors and the relations that it reads.
     func check(_ body: FunctionBody) throws(Failure) {
         try withoutCall(of: body) { frame throws(Failure) in _ = try rows(of: body, inside: frame) }
     }
@@ -88,7 +92,7 @@ extension QueryBinder {
         do throws(Failure) {
             try bind(body.head.parameters.enumerated().map { .column($0, type: $1.type) })
         } catch let first {
-            // It may need a constant, such as a window's size. Then so do its calls.
+            // The body may need a constant, such as a window's size. Its calls must then give constants, too.
             let samples: [Expression] = body.head.parameters.map { parameter in
                 let sample = Result { () throws(Failure) in try Coercion.parse("1", as: parameter.type, at: nil) }
                 guard case .success(let value) = sample else { return .literal(.null, type: parameter.type) }

@@ -1,6 +1,7 @@
 internal import Dataflow
 
-/// Calls of functions in SQL.
+/// Binds the calls of functions that users have written in SQL. It chooses among the overloads as PostgreSQL does, and
+/// then has the chosen function's body inlined (see ``FunctionBody``).
 extension ExpressionBinder {
     /// Whether a built-in function of this name is more than a scalar one. It then takes all calls without a schema.
     static func isSpecial(_ name: String, _ catalog: Catalog) -> Bool {
@@ -11,7 +12,8 @@ extension ExpressionBinder {
 
     private static let builtInNames = Set<String>(FunctionRegistry.functionNames)
 
-    /// nil if the call is not of such a function. A built-in one that takes the arguments comes first.
+    /// Binds a call of a function in SQL. Returns nil if the call is of another function. A built-in function that
+    /// takes the arguments comes first.
     func callInSQL(_ call: CallSyntax, _ location: Int) throws(Failure) -> Bound? {
         guard let queries, case let all:[Relation] = queries.functions(for: call), !all.isEmpty else { return nil }
         try checkPlain(call, location)
@@ -20,7 +22,7 @@ extension ExpressionBinder {
         }) {
             return try bind(Self.unnested(call, location))
         }
-        // If a built-in function takes the call, they are bound again.
+        // If a built-in function takes the call, the arguments are bound again.
         let operands: [Bound] =
             Self.builtInNames.contains(call.name)
             ? try Repeats.counting { () throws(Failure) in try bindAll(call.arguments) } : try bindAll(call.arguments)
@@ -78,7 +80,7 @@ extension ExpressionBinder {
             else { return nil }
             return (function, places, places.map { parameters[$0].type })
         }
-        // Of equal ones in several schemas, the first hides the others.
+        // Of functions with equal parameters in several schemas, the first hides the others.
         let shown: [Int] = fitting.indices.filter { place in
             !fitting[..<place].contains { $0.types == fitting[place].types }
         }
@@ -146,7 +148,8 @@ extension QueryBinder {
         return found.isEmpty || ExpressionBinder.isSpecial(call.name, catalog) ? [] : found
     }
 
-    /// What serves under the name of a relation that a release has set aside, or else the relation itself.
+    /// Returns the relation that serves under the name of one that a release has set aside, or else the relation
+    /// itself.
     func successor(of former: Relation) -> Relation? {
         guard former.inactive != nil else { return former }
         guard var name: NameSyntax = CreateHeader(former.statement)?.name else { return nil }
@@ -154,7 +157,8 @@ extension QueryBinder {
         return catalog.relation(name.name, in: name.qualifier)
     }
 
-    /// While a function follows its inputs, what a name in its body stands for. The relation may have been renamed.
+    /// Returns the relation that a name in a function's body stands for while a release only rebuilds the function over
+    /// changed inputs. The relation may have been renamed.
     func inputOfFollower(named name: NameSyntax) -> Relation? {
         guard catalog.keepsPlugins, let old: Relation = catalog.replaced.flatMap({ catalog[$0] }), old.function != nil
         else { return nil }

@@ -1,5 +1,8 @@
 package import Dataflow
 
+// The statements that create, replace, drop and alter users' functions. A function in SQL is checked here and stored in
+// the catalog as an inlined relation. A `RECORDED` function is passed on to `RecordedStatements.swift`.
+
 struct CreateFunction: CustomStatement {
     static let form: String =
         "CREATE FUNCTION name ([name] type [DEFAULT value], …) RETURNS {type | SETOF type | TABLE (name type, …)} "
@@ -112,7 +115,7 @@ struct CreateFunction: CustomStatement {
     }
 }
 
-/// It is a release, if anything calls the function.
+/// The statement CREATE OR REPLACE FUNCTION. It becomes a release if anything calls the function.
 struct ReplaceFunction: CustomStatement {
     static let form: String = "CREATE OR REPLACE FUNCTION name (…) …"
     private let create: CreateFunction

@@ -1,5 +1,8 @@
 internal import Dataflow
 
+// Parses CREATE FUNCTION into a syntax tree: the name, the parameters, the result, the options and the body. Dataprism
+// parses this statement itself, and has the word `RECORDED` besides PostgreSQL's clauses.
+
 /// A function's name and parameters, as they stand behind `FUNCTION`.
 package struct FunctionName: Sendable {
     struct Parameter: Sendable {
@@ -17,7 +20,7 @@ package struct FunctionName: Sendable {
 
     var inputs: [Parameter] { (parameters ?? []).filter(\.isInput) }
 
-    /// The name of its relation.
+    /// The name of the function's relation in the catalog, which includes the types of its parameters.
     var relationName: NameSyntax {
         NameSyntax(
             qualifier: name.qualifier, name: FunctionHead.signature(name.name, inputs.map(\.type)),
@@ -181,7 +184,8 @@ struct FunctionSyntax: Sendable {
         return head
     }
 
-    /// It comes before all else, because the types and the body of another language say nothing.
+    /// Refuses other languages than SQL. This check comes first, because the types and the body of another language
+    /// cannot be read.
     private static func checkLanguage(_ parser: StatementParser) throws(Failure) {
         var ahead: StatementParser = parser
         ahead.rest = ahead.rest.dropFirst(ahead.count(before: ["LANGUAGE", "RETURN", "BEGIN ATOMIC"]))
@@ -218,7 +222,7 @@ struct FunctionSyntax: Sendable {
         returnsSet = true
     }
 
-    /// What tells PostgreSQL's planner about a function changes nothing here, because the body is inlined.
+    /// Reads one option. The hints for PostgreSQL's planner change nothing here, because the body is inlined.
     private mutating func option(_ parser: inout StatementParser) throws(Failure) {
         if let word: String = ["immutable", "stable", "volatile"].first(where: { parser.take($0) }) {
             volatility = word

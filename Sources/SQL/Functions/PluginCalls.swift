@@ -1,5 +1,8 @@
 package import Dataflow
 
+// Binds the calls of functions that come from plug-ins. A plug-in may have several versions of a function. A new
+// statement gets the newest one, and a view keeps the version that it was created with until it is released anew.
+
 extension QueryBinder {
     /// The items of plug-ins that a call may mean: the newest versions, or those that the view is bound to.
     func plugins(named name: String, kind: PluginSignature.Kind) throws(Failure) -> [PluginRegistry.Entry] {
@@ -23,7 +26,7 @@ extension QueryBinder {
         // A view that follows may get a new call, from an expectation.
         if bound.isEmpty, innermostView == nil { return PluginRegistry.candidates(named: name, kind: kind) }
         var entries: [PluginRegistry.Entry] = []
-        // If it calls several versions, it names the older ones.
+        // If the view calls several versions, its text names the older ones.
         for own in bound where !bound.contains(where: { $0.arguments == own.arguments && $0.version > own.version }) {
             guard let entry: PluginRegistry.Entry = PluginRegistry.entry(key: own.key) else {
                 throw Failure(
@@ -47,7 +50,7 @@ extension ExpressionBinder {
         try queries?.plugins(named: call.name, kind: kind).isEmpty == false
     }
 
-    /// nil if the call is not of a plug-in's function.
+    /// Binds a call of a plug-in's function. Returns nil if the call is of another function.
     func pluginCall(_ call: CallSyntax, _ location: Int) throws(Failure) -> Expression? {
         if queries == nil, !PluginRegistry.candidates(named: call.name).isEmpty,
             !FunctionRegistry.functionNames.contains(call.name)
@@ -123,7 +126,8 @@ extension ExpressionBinder {
 }
 
 extension Relation {
-    /// For each function that it calls without naming a version, and of which this node has another: what would change.
+    /// Describes how the relation would change if it were released anew. There is one sentence for each function that
+    /// it calls without naming a version, and of which this node has another version.
     package var pluginUpdates: [String] {
         (plugins ?? []).compactMap(PluginSignature.init).compactMap { old in
             let newest: PluginSignature? = PluginRegistry.candidates(named: old.name, kind: old.kind).map(\.signature)

@@ -1,10 +1,11 @@
 package import Dataflow
 
-/// The arguments of one call of a recorded function. Two questions are equal if their arguments are equal in SQL, even
-/// if they are written differently, as 1.0 and 1.00 are.
+/// The arguments of one call of a recorded function. A *recorded* function is not pure, such as a call of a web
+/// service, so each question is asked once and its answer is stored in a table. Two questions are equal if their
+/// arguments are equal in SQL, even if they are written differently, as 1.0 and 1.00 are.
 package struct Question: Hashable, Sendable {
     package let arguments: [Datum]
-    /// Equal values may be written in several ways, such as 1.0 and 1.00.
+    /// The hashes of the arguments, which are the same for all ways to write a value.
     private let key: [UInt64]
 
     package init(_ arguments: [Datum], of parameters: [ColumnSchema]) {
@@ -37,7 +38,8 @@ extension Catalog {
 }
 
 extension Relation {
-    /// What the error of a waiting row asks. nil if it asks another function.
+    /// Returns the question in the error message of a row that waits for this function. nil if the row waits for
+    /// another function.
     package func question(in message: String) -> Question? {
         let prefix: String = questionPrefix
         guard message.utf8.starts(with: prefix.utf8) else { return nil }

@@ -1,9 +1,10 @@
 package import Dataflow
 
-/// A call of a recorded function is an outer join with its answers. A row without one fails with
-/// ``RecordedFunction/waiting``, and the answer takes that error back.
+/// Binds the calls of recorded functions. Such a function is not pure, as a call of a web service is not, so its
+/// answers are stored in a table, and a replay gives the same rows. A call becomes an outer join with that table. A row
+/// without an answer fails with ``RecordedFunction/waiting``, and the arrival of the answer takes that error back.
 extension ExpressionBinder {
-    /// nil if the call is of another function.
+    /// Binds a call of a recorded function. Returns nil if the call is of another function.
     func recordedCall(_ call: CallSyntax, _ location: Int) throws(Failure) -> Expression? {
         guard let queries, let table: Relation = try queries.recorded(call, location) else { return nil }
         guard readsOtherRows else { throw .unsupported("a recorded function in \(clause)", at: location) }
@@ -37,7 +38,7 @@ extension ExpressionBinder {
                 location: location))
     }
 
-    /// Over the arguments, and then the columns of their answer.
+    /// Returns the call's value, as an expression over the arguments followed by the columns of their answer.
     private static func result(of table: Relation, hidesFailures: Bool) throws(Failure) -> Expression {
         let names: [String] = table.parameters.indices.map { "a\($0)" }
         let columns: [Scope.Column] = zip(

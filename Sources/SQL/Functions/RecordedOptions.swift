@@ -1,10 +1,14 @@
 package import Dataflow
 
+// The options of `CREATE FUNCTION … RECORDED`, and their checks. A recorded function gets its answers from a web
+// service or from a plug-in's code, and Dataprism stores them. The options say how to ask, and how often.
+
 extension RecordedFunction {
-    /// The connector of the connections that it can use.
+    /// The connector of the connections that a recorded function can use.
     package static let connector: String = "api"
 
-    /// A failure often quotes the arguments. So this takes its place for those who may not read the answers.
+    /// The message that replaces a failure's text for clients who may not read the answers, because a failure often
+    /// quotes the arguments.
     package static let hiddenFailure: String = "a call has failed; those who may read the function can see why"
 
     package static let commonOptions: [ConnectorOption] = [
@@ -35,7 +39,7 @@ extension RecordedFunction {
     ]
 
     private static let codeOption = ConnectorOption("code", .text, "The name in the plug-in, if it is another.")
-    /// Each call of code takes a process.
+    /// The limit on `concurrency` for a plug-in's code, each call of which takes a process.
     private static let processesMax: Int = 16
 
     init(_ written: [OptionSyntax], of name: FunctionName, result: DataType, _ catalog: Catalog) throws(Failure) {

@@ -1,6 +1,8 @@
 package import Dataflow
 
-/// A recorded function is the table of its answers.
+/// Compiles `CREATE FUNCTION … RECORDED`. A recorded function is not pure, so its answers are stored, and views read
+/// them instead of calling it again. The statement creates the table of these answers, which stands for the function in
+/// the catalog.
 extension StatementBinder {
     func create(recorded syntax: FunctionSyntax, _ options: [OptionSyntax]) throws(Failure) -> BoundStatement {
         let (name, inputs): (NameSyntax, [FunctionName.Parameter]) = (
@@ -91,8 +93,8 @@ extension Relation {
 
     package var resultType: DataType { columns[parameters.count].type }
 
-    /// A digest of what it asks its service, by the topic and the version of the answers. Batches need other requests for the same
-    /// question, so they count apart. It is a stored format.
+    /// A digest of the requests that the function sends to its service, by the topic and the version of the answers.
+    /// Batches need other requests for the same question, so they count apart. The digest is a stored format.
     package var questionDigests: [String: String]? {
         guard let own: RecordedFunction = recorded, own.code == nil else { return nil }
         let parts: [String] =

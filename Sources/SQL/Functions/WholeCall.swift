@@ -1,6 +1,7 @@
 internal import Dataflow
 
-/// A statement that only calls a function in SQL: `SELECT * FROM name(…)`. That is how named queries run.
+/// Binds a statement that only calls a function in SQL: `SELECT * FROM name(…)`. Named queries run in this way, and get
+/// the same plan as if the client had sent the function's query itself.
 extension QueryBinder {
     /// Binds the function's own query in the statement's place, so that both have the same plan.
     ///

@@ -1,6 +1,7 @@
 internal import Dataflow
 
-/// The dead letters of a table or a materialized view, as the input of a sink.
+/// The dead letters of a table or a materialized view, as the input of a sink. Dead letters are the records that a
+/// table has refused, or the rows that a view has failed on.
 ///
 /// They are computed again like any rows, so the sink keeps its guarantee. For a view, that takes a second set of its
 /// operators, as far as they cannot be shared.
@@ -9,7 +10,7 @@ struct DeadLetterInput {
     private let owners: [Relation]
     private let kind: OperatorKind.Sink.DeadLetters
 
-    /// nil unless the name is that of dead letters.
+    /// Returns nil unless the name is that of dead letters.
     init?(_ name: NameSyntax, _ catalog: Catalog) throws(Failure) {
         guard catalog[name] == nil, let ownerName: NameSyntax = name.ownerOfDeadLetters else { return nil }
         let owner: String = ownerName.text
@@ -39,7 +40,7 @@ struct DeadLetterInput {
         try catalog.check(.readDeadLetters, owners[0].id, at: name.location)
     }
 
-    /// Adds the operators that the sink reads, and returns what it gets.
+    /// Adds the operators that the sink reads, and returns the description of its input.
     func lower(_ lowering: Lowering) -> SinkSource {
         let catalog: Catalog = lowering.catalog
         let ids: [RelationID] = owners.map(\.id)
@@ -53,7 +54,7 @@ struct DeadLetterInput {
                 dependencies: ids.sorted(), deadLetters: kind)
         }
         let last: [OperatorID] = catalog.nodes.first { $0.id == owners[0].node }?.inputs ?? []
-        // The errors behind a view or a table are its own.
+        // The copy stops at other views and at tables, because their errors are their own.
         var (needed, own): (Set<OperatorID>, [GraphNode]) = (Set(last), [])
         for node in catalog.nodes.reversed() where needed.contains(node.id) {
             lowering.read(node)
@@ -74,7 +75,7 @@ struct DeadLetterInput {
     }
 }
 
-/// What a sink reads.
+/// The input of a sink: the operators that it reads, and the columns and key of their rows.
 struct SinkSource {
     var inputs: [OperatorID]
     var columns: [ColumnSchema]

@@ -1,3 +1,6 @@
+// The statements DROP SOURCE and DROP SINK. PostgreSQL's grammar lacks them, so they are parsed here, and are then
+// bound like any other DROP.
+
 struct DropSource: CustomStatement {
     static let form = "DROP SOURCE [IF EXISTS] name, … [CASCADE]"
     private let drop: DropSyntax

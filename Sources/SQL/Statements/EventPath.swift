@@ -1,8 +1,11 @@
 internal import Dataflow
 
-/// The way from tables without keys to a sink, if it has only filters and projections.
+/// Lets a sink write events in the order of their records. This is possible if the path from tables without keys to the
+/// sink has only filters, projections and unions. The operators of that path are copied, so that each row carries its
+/// record's position in the log.
 ///
-/// A materialized view does not know where its rows came from. So the sink gets copies of the operators before such a view.
+/// A materialized view does not know where its rows came from. So the sink also gets copies of the operators before
+/// such a view.
 struct EventPath {
     private let lowering: Lowering
     private let last: OperatorID
@@ -10,7 +13,7 @@ struct EventPath {
     /// A table whose old records only a materialized view on the way keeps. The sink must then read that view.
     private(set) var expiring: Relation?
 
-    /// nil if the rows of this node are no events.
+    /// Returns nil if the rows of this node are not such events.
     init?(to last: OperatorID, _ lowering: Lowering) {
         self.lowering = lowering
         self.last = last
@@ -42,7 +45,7 @@ struct EventPath {
         let places: Int
     }
 
-    /// Adds the operators again, with ``SinkShape/places`` behind their columns. Returns the last.
+    /// Adds the copies of the operators, with ``SinkShape/places`` after their columns. Returns the last copy.
     func lower() -> OperatorID {
         var copies: [OperatorID: Copy] = [:]
         for node in nodes.values.sorted(by: { $0.id < $1.id }) {
@@ -55,7 +58,7 @@ struct EventPath {
     private func copy(_ node: GraphNode, inputs: [Copy]) -> Copy {
         let title: String =
             lowering.titles[node.id] ?? "As in \(lowering.catalog.name(of: node.owner)): \(node.kind.name)"
-        // A view has its own dead letters. So here, its failing rows are only left out.
+        // A view has its own dead letters. So the copy only leaves the view's failing rows out.
         let isOfView: Bool = !lowering.isNew(node.id)
         switch node.kind {
         case .source(let table):

@@ -1,6 +1,6 @@
 internal import Dataflow
 
-/// The options that a new source in Kafka finds out on the other side, if its statement leaves them out.
+/// The options that a new Kafka source discovers in Kafka if its statement leaves them out, such as `key_format`.
 ///
 /// The table stores them, and its statement stays as it was written. So releasing the same file again changes nothing.
 package enum FoundOptions {

@@ -1,6 +1,7 @@
 internal import Dataflow
 
-/// Changes the memory limit or the promise of a view, or removes them.
+/// The statement `ALTER MATERIALIZED VIEW … SET` or `RESET`. It changes or removes a view's memory limit, or its
+/// promise of freshness, which says how far the view may lag behind its input.
 struct LimitView: CustomStatement {
     static let form = "ALTER MATERIALIZED VIEW name SET (memory = '…', freshness = '…') | RESET (memory, freshness)"
     private let name: NameSyntax

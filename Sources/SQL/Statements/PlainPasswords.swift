@@ -1,6 +1,7 @@
 internal import Dataflow
 
-/// A new connection to a broker on another machine sends a password without TLS only if its statement says `tls = false`.
+/// Keeps passwords from being sent in plain text by accident. A new connection to a broker on another machine sends a
+/// password without TLS only if its statement says `tls = false`.
 ///
 /// Other connectors need no such rule. Databases have a ``CertificateDefault``, and the others name their protocol: in
 /// the scheme of an address, or in Kafka's `security_protocol`.

@@ -1,6 +1,7 @@
 package import Dataflow
 
-/// The option `freshness` of views and sinks.
+/// Parses and prints the option `freshness` of materialized views and sinks. With this option, a relation promises to
+/// lag behind its input by at most a certain time.
 enum Promise {
     static let option: String = "freshness"
 
@@ -14,7 +15,8 @@ enum Promise {
         return length
     }
 
-    /// The relation's option, if it has a promise. It is as the user wrote it, unless it was changed since.
+    /// Returns the relation's option, if it has a promise. The value is as the user wrote it, unless it was changed
+    /// since.
     static func written(of relation: Relation) -> [(String, String)] {
         guard let length: Int64 = relation.freshness else { return [] }
         if let text: String = DefinitionSyntax(relation.statement)?.option(option),
@@ -27,7 +29,7 @@ enum Promise {
 }
 
 extension Relation {
-    /// What `ALTER` has made of the old version's promise holds, unless the new statement says something else.
+    /// Gives a new version the promise that `ALTER` has given the old one, unless the new statement changes the option.
     package mutating func keepPromise(of old: Relation) {
         guard kind == old.kind, isMaintained,
             DefinitionSyntax(statement)?.option(Promise.option)

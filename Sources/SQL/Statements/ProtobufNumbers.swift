@@ -1,6 +1,8 @@
 internal import Dataflow
 
-/// A Protobuf sink without a schema numbers its fields in the order of its columns, and its readers know only the numbers.
+/// Protects the readers of a Protobuf sink when the sink's columns change. A sink without a schema numbers its fields
+/// in the order of its columns, and its readers know only the numbers. So a column must never take the number of
+/// another.
 enum ProtobufNumbers {
     /// Refuses a new version of such a sink in which a number would stand for another column.
     static func check(_ new: Relation, connector: String, _ options: [String: String], _ catalog: Catalog)
@@ -22,7 +24,8 @@ enum ProtobufNumbers {
         )
     }
 
-    /// The mark of a removed row follows the columns, unless Kafka's tombstones do its work.
+    /// Returns the names of the message's fields in order. The mark of a removed row follows the columns, unless
+    /// Kafka's tombstones do its work.
     private static func fields(of sink: Relation, connector: String, _ options: [String: String]) -> [String] {
         let written: [Int] = sink.columns.places(of: options["value_columns"]) ?? Array(sink.columns.indices)
         let hasMark: Bool = !sink.isAppendOnly && (connector != "kafka" || sink.key.isEmpty)

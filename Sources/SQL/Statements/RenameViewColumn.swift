@@ -1,6 +1,7 @@
 internal import Dataflow
 
-/// Gives a column of a view another name. As in PostgreSQL, whatever reads the view goes on with the same column.
+/// The statement `ALTER VIEW … RENAME COLUMN`, which gives a column of a view another name. As in PostgreSQL, the
+/// view's readers go on with the same column, so their statements are rewritten in the same release.
 struct RenameViewColumn: CustomStatement {
     static let form: String = "ALTER {VIEW | MATERIALIZED VIEW} [IF EXISTS] name RENAME [COLUMN] column TO new_name"
     private let name: NameSyntax
@@ -77,7 +78,8 @@ extension Relation {
             if let name: String = origin.map({ old.columns[$0].name }) {
                 firstNames[column.name] = known[name] ?? name
             } else if known.values.contains(column.name) {
-                // It is not the column that had this name at first.
+                // The new column is not the one that had this name at first, so it gets a first name that no other
+                // column has.
                 firstNames[column.name] = "\u{1}\(id.rawValue) \(column.name)"
             }
         }

@@ -1,5 +1,7 @@
 package import Dataflow
 
+// The statements that create, drop and alter SQL schemas, which are the namespaces of relations.
+
 struct CreateSchema: CustomStatement {
     static let form: String = "CREATE SCHEMA [IF NOT EXISTS] name [AUTHORIZATION role]"
     private let ifNotExists: Bool

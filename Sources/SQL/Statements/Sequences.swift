@@ -1,5 +1,9 @@
 package import Dataflow
 
+// Sequences, which give out increasing numbers as in PostgreSQL: the statements that create and drop them, `DEFAULT
+// nextval(…)` in a table, and selecting from a sequence. The catalog keeps a sequence as a relation with one identity
+// column.
+
 extension Relation {
     package var sequenceStatement: String {
         "CREATE SEQUENCE \(SQLText.typed(self)) AS \(columns[0].typeName) START WITH \(columns[0].identity?.start ?? 1) INCREMENT BY \(columns[0].identity?.step ?? 1)"
@@ -19,7 +23,7 @@ extension ColumnSchema {
 }
 
 extension Catalog {
-    /// The sequences that go with a table.
+    /// Returns the sequences that a table's columns own, and that are dropped with the table.
     package func ownedSequences(of table: Relation) -> [Relation] {
         table.columns.compactMap(\.sequence).compactMap { self[$0] }.filter(\.isOwnedSequence)
     }
@@ -28,7 +32,7 @@ extension Catalog {
         entries.filter { $0.columns.contains { $0.sequence == sequence } }
     }
 
-    /// What a column stores for `DEFAULT nextval('name')`. nil for other defaults.
+    /// Returns the expression that a column stores for `DEFAULT nextval('name')`. nil for other defaults.
     func sequenceDefault(_ syntax: ExpressionSyntax, of type: DataType) throws(Failure) -> Expression? {
         guard case .call(let call) = syntax.kind, call.name == "nextval", call.arguments.count == 1,
             [.smallint, .integer, .bigint].contains(type)
@@ -63,7 +67,7 @@ extension Catalog {
             else { continue }
             return (table, place)
         }
-        // A name that was shortened may lack a part of its table's.
+        // A name that was shortened may lack a part of its table's name.
         guard DerivedName.mayBeCut(name.name) else { return nil }
         for schema in name.qualifier.map({ [$0] }) ?? searchPath {
             for table in ordered where table.schemaName == schema {
@@ -78,7 +82,7 @@ extension Catalog {
 }
 
 extension QueryBinder {
-    /// The one row of a sequence. nil if none has this name.
+    /// Returns the single row that a query of a sequence gives. nil if no sequence has this name.
     func sequenceRow(_ name: NameSyntax) throws(Failure) -> (plan: Plan, columns: [Scope.Column])? {
         guard viewDepth == 0, let (relation, column) = catalog.numberedColumn(name),
             let identity: ColumnSchema.Identity = relation.columns[column].identity

@@ -1,6 +1,7 @@
 internal import Dataflow
 
-/// The options of a sink that name columns of its input. They follow a rename, so that the target stays as it is.
+/// Rewrites the options of a sink that name columns of its input, such as `key_columns`, when these columns are
+/// renamed. The sink then keeps writing the same columns to the same places in its target.
 struct SinkColumnOptions {
     private static let lists: Set<String> = ["key_columns", "value_columns"]
     /// The options in whose values `{name}` stands for the value of a column.

@@ -7,13 +7,15 @@ enum SinkDefaults {
     private static let overwriting: Set<String> = [
         "postgres", "mysql", "clickhouse", "opensearch", "redis", "kafka", "mqtt",
     ]
-    /// The options that say where a sink's rows lie.
+    /// The options that say where a sink writes its rows.
     private static let places: [String] = [
         "connection", "brokers", "host", "port", "database", "table", "index", "topic", "prefix", "key",
     ]
     /// With another value of one of these, a release makes a new sink, which writes all rows again.
     private static let forms: [String] = ["format", "delivery", "key_columns", "key_format", "value_columns"]
 
+    /// Returns the options with the defaults added.
+    ///
     /// - Parameter options: those that the statement gives.
     static func completing(_ options: [String: String], connector: String, _ catalog: Catalog) throws(Failure)
         -> [String: String]

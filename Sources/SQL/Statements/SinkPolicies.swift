@@ -1,6 +1,7 @@
 package import Dataflow
 
-/// Plans a sink under the row policies that hold for the catalog's client.
+/// Plans a sink whose owner is restricted by row policies. The policies' conditions become a part of the sink's plan,
+/// so that the sink cannot export rows that its owner may not read.
 enum SinkPolicies {
     /// The rows of a sink's input that the client may read.
     struct Input {
@@ -22,7 +23,8 @@ enum SinkPolicies {
             let (plan, columns) = try binder.relation(name)
             return Input(plan: plan, columns: columns, dependencies: binder.dependencies)
         }
-        // Such a sink would empty its target, as between ENABLE ROW LEVEL SECURITY and the first CREATE POLICY.
+        // A sink without any policy would empty its target, as between ENABLE ROW LEVEL SECURITY and the first CREATE
+        // POLICY.
         guard !rows.any.isEmpty else {
             throw Failure(
                 .insufficientPrivilege,

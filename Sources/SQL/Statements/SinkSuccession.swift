@@ -1,8 +1,11 @@
 package import Dataflow
 
-/// A release creates a sink again for the new version of its input.
+/// Lets a new sink continue where the sink that it replaces has stopped. When a sink's input gets a new version, a
+/// release drops the sink and creates it again. If the target stays the same, the new sink keeps the old one's key and
+/// history, and writes only the difference.
 extension Deployment {
-    /// The options that say where a sink's rows go and how they look. With other values, it has written nothing yet.
+    /// The options that say where a sink's rows go and how they look. If one of them changes, the sink has a new
+    /// target, to which it has written nothing yet.
     private static let optionsOfTarget: [String] = [
         "connection", "path", "url", "brokers", "host", "port", "database", "table", "index", "topic", "exchange",
         "queue",
@@ -80,7 +83,8 @@ extension Deployment {
         graph.nodes[graph.nodes.count - 1].kind = .sink(sink)
     }
 
-    /// The target finds its rows by the names and values of the key.
+    /// Gives the sink the key of `old`, or throws if its input lacks that key. The target finds its rows by the names
+    /// and values of the key.
     private mutating func keepKey(of old: Relation) throws(Failure) {
         let key: [Int] = old.key.map { old.columns[$0] }.compactMap { wanted in
             relation.columns.firstIndex {
@@ -132,7 +136,7 @@ extension Deployment {
             case .sink(let former)? = before.nodes.first(where: { $0.id == old.node })?.kind
         else { preconditionFailure("a sink's own node is its last") }
         var shapes: [SinkShape] = former.shapes ?? []
-        // One that has no place yet comes from the same change, and never runs.
+        // A sink without a sequence number was created by the same change, and never runs.
         let last: Int64? = old.sequence > 0 ? old.sequence : old.history?.inputs.last?.sequence
         if let last, shapes.last?.lastInput != last,
             sink.isOrdered != former.isOrdered || !ColumnMap(from: old.columns, to: relation.columns).isSame
@@ -142,7 +146,7 @@ extension Deployment {
                     lastInput: last, columns: old.columns + (former.isOrdered == true ? SinkShape.places : []),
                     key: old.key))
         }
-        // The driver keeps older inputs than the new sink names, if its last batch is of them.
+        // The driver keeps older inputs than the new sink names, if the sink's last batch came from them.
         let oldest: SinkInput? = beginsAnew ? nil : old.history?.inputs.first ?? relation.history?.inputs.first
         if beginsAnew || old.sequence > 0 { shapes.removeAll { $0.lastInput < oldest?.sequence ?? .max } }
         sink.shapes = shapes.isEmpty ? nil : shapes

@@ -1,7 +1,7 @@
 package import Dataflow
 
-/// A `CREATE SOURCE` that names no columns. The node finds them at the source, and writes them into the statement. So
-/// what is stored and replayed does not depend on the other system.
+/// Completes a `CREATE SOURCE` that names no columns. The node finds the columns in the external system, and this
+/// extension writes them into the statement's text. So the stored statement can be replayed without that system.
 extension ParsedStatement {
     private var tableSyntax: CreateTableSyntax? {
         switch syntax {
@@ -57,7 +57,7 @@ extension ParsedStatement {
         return lacksColumns && stored.hasPrefix(head) && stored.hasSuffix(tail)
     }
 
-    /// Its text with these columns. The key is left out if the statement names one.
+    /// Returns the statement's text with these columns. The key is left out if the statement names one.
     package func completed(with columns: [ColumnSchema], key: [String], of draft: TableSchema) -> String {
         let (head, tail): (String, String) = halves
         let hasKey: Bool = tableSyntax?.primaryKey.isEmpty == false
@@ -78,7 +78,7 @@ extension ParsedStatement {
 }
 
 extension SQLText {
-    /// What stands between the brackets of a table, one column in each line.
+    /// Returns the text between the brackets of a CREATE TABLE, with one column in each line.
     package static func definitions(of columns: [ColumnSchema], key: [String]) -> String {
         let lines: [String] = columns.map { column in
             let line: String = "\(typed(column.name)) \(column.foundType)\(column.isNullable ? "" : " NOT NULL")"
@@ -110,7 +110,7 @@ extension StatementBinder {
             format: options.logForm, connector: options.connector, options: completed, rules: ReadingRules.newest)
     }
 
-    /// The same for a source that is only tried.
+    /// Returns a table with these options and no columns, for a source that is only tried out.
     package func draft(_ written: [OptionSyntax], connection: NameSyntax?) throws(Failure) -> TableSchema {
         let named: [OptionSyntax] =
             connection.map { [OptionSyntax(name: Connection.option, value: $0.text, location: $0.location)] } ?? []

@@ -1,13 +1,16 @@
 internal import CPgQuery
 internal import Dataflow
 
-/// Handles the forms of ALTER TABLE that PostgreSQL's grammar has.
+/// The forms of ALTER TABLE that add, drop or validate constraints, including the primary key. PostgreSQL's grammar
+/// parses them. Forms that concern only PostgreSQL's storage are accepted and do nothing. ``ColumnAlteration`` has the
+/// forms that change columns.
 package struct TableAlteration: Sendable {
     private enum Step: Sendable {
         case add(ConstraintSyntax)
         case drop(String, ifExists: Bool)
         case validate(String)
-        /// It is about PostgreSQL's files or triggers. The text says which.
+        /// A step that concerns PostgreSQL's files or triggers, and has no effect here. The text is the notice for the
+        /// client.
         case nothing(String)
     }
 
@@ -125,7 +128,7 @@ package struct TableAlteration: Sendable {
             }
         }
         try binder.catalog.check(.read, table.id, at: name.location)
-        // Such a node cannot start a table from copies of its rows.
+        // A node of an earlier release cannot start a table from copies of its rows.
         if binder.catalog.hasFormerNodes, !table.isTemporary {
             throw Failure(
                 .objectNotInPrerequisiteState,

@@ -1,5 +1,9 @@
 package import Dataflow
 
+// The statements that create, alter and drop enum types. The catalog keeps an enum as a relation without rows, and each
+// column of the type holds a copy of its labels. So changing an enum gives the tables and views that use it new
+// versions.
+
 struct CreateType: CustomStatement {
     static let form: String = "CREATE TYPE name AS ENUM ('label', …)"
     /// Each column and each comparison of the type holds all its labels.
@@ -55,7 +59,7 @@ struct CreateType: CustomStatement {
     }
 }
 
-/// A release of the type. The tables and views that use it follow.
+/// The statement ALTER TYPE. It releases a new version of the type, and the tables and views that use the type follow.
 struct AlterType: CustomStatement {
     static let form: String =
         "ALTER TYPE name {ADD VALUE [IF NOT EXISTS] 'label' [{BEFORE | AFTER} 'other'] | RENAME VALUE 'label' TO 'other'}"
@@ -117,7 +121,7 @@ struct AlterType: CustomStatement {
         return .action(draft)
     }
 
-    /// The records that are there have the former label.
+    /// Returns the changes that convert a table's existing records, which still have the former label.
     private func renaming(_ former: String, of type: EnumType, in table: Relation) throws(Failure) -> ColumnChanges {
         var changes: ColumnChanges = ColumnChanges(origins: Array(table.columns.indices))
         for (place, column) in table.columns.enumerated() where column.modifier?.enumType == type {
@@ -167,7 +171,7 @@ extension Catalog {
         throw Failure(.duplicateObject, "type \"\(name.name)\" already exists", at: name.location)
     }
 
-    /// Checks and indexes are kept as text, and would no longer find it.
+    /// Checks that a type can be renamed. Checks and indexes are kept as text, and would no longer find the type.
     package func check(renaming type: Relation, to name: NameSyntax) throws(Failure) {
         try checkNew(type: name)
         for table in relations(with: .reads(type.id)) where !isFormerVersion(table.id) {

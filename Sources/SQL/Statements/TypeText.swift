@@ -1,6 +1,7 @@
 package import Dataflow
 
-/// How stored and generated statements name enums.
+/// Writes the names of enum types into stored and generated statements. Such a statement is read again later, perhaps
+/// under another search path or after the enum was renamed, and must still mean the same type.
 extension EnumType {
     /// A name that finds it with any search path.
     package var qualified: String { "\(SQLText.typed(schema)).\(SQLText.typed(name))" }
@@ -40,7 +41,7 @@ extension Catalog {
 }
 
 extension Relation {
-    /// Itself, with a statement that has the present names of its enums.
+    /// Returns the relation with a statement that has the present names of its enums.
     func withPresentTypes(in catalog: Catalog) -> Relation {
         let types: [RelationID] = dependencies.filter { catalog[$0]?.kind == .type }
         guard !types.isEmpty, function == nil, let written = DefinitionSyntax(statement) else { return self }
