@@ -2,8 +2,12 @@ package import Cluster
 package import Log
 package import SQL
 
+// Small helpers that several commands need for their arguments: they quote a relation's name for SQL, parse a log's
+// address, and recognise a wildcard address.
+
 extension SQLText {
-    /// A relation's name as `dataprism status` shows it, for a statement. A dot parts it from its schema.
+    /// Quotes a relation's name, as `dataprism status` shows it, for use in a statement. The first dot separates the
+    /// schema from the name.
     package static func relation(_ name: String) -> String {
         name.split(separator: ".", maxSplits: 1).map { identifier(String($0)) }.joined(separator: ".")
     }
@@ -23,6 +27,7 @@ extension LogLocation {
 }
 
 extension Endpoint {
-    /// An address that only makes sense for listening: it stands for all addresses of the machine.
+    /// Whether this is a wildcard address, which stands for all addresses of the machine and only makes sense for
+    /// listening.
     package var isEveryAddress: Bool { host == "0.0.0.0" || host == "::" }
 }

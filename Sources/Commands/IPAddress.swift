@@ -1,10 +1,11 @@
 internal import Glibc
 
-/// An IP address. One of version 4 is kept as `::ffff:a.b.c.d`, which is how a socket of version 6 sees it.
+/// A parsed IP address, for recognising loopback addresses and trusted proxies. An IPv4 address is kept as
+/// `::ffff:a.b.c.d`, which is how an IPv6 socket sees it.
 package struct IPAddress: Sendable, Equatable, CustomStringConvertible {
     private static let version4Prefix: [UInt8] = [0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0xFF, 0xFF]
 
-    /// Always 16.
+    /// The address, always as 16 bytes.
     package let bytes: [UInt8]
 
     package init?(_ text: String) {

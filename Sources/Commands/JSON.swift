@@ -1,7 +1,8 @@
 internal import Dataflow
 package import Log
 
-/// A JSON value whose members keep their order.
+/// A JSON value that is written as a Swift literal, for the output of commands and the node's HTTP answers. Unlike
+/// Foundation's JSON, it keeps an object's members in their order.
 package enum JSON: Sendable, ExpressibleByStringLiteral, ExpressibleByIntegerLiteral, ExpressibleByBooleanLiteral,
     ExpressibleByArrayLiteral, ExpressibleByDictionaryLiteral
 {
@@ -33,7 +34,7 @@ package enum JSON: Sendable, ExpressibleByStringLiteral, ExpressibleByIntegerLit
         return .object(some + others)
     }
 
-    /// Whether the value has no members.
+    /// Whether this is an object without members.
     package var isEmpty: Bool {
         if case .object(let members) = self { return members.isEmpty }
         return false

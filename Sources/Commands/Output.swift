@@ -1,5 +1,8 @@
 internal import Foundation
 
+// The functions through which commands print. Names, rows and errors may come from other people, so these functions
+// keep control characters from acting on a terminal, and keep passwords in URLs out of error messages.
+
 /// Prints text that may come from others. On a terminal, its control characters have no effect
 /// (``TableText/shown(_:)``). A file gets the text unchanged. In this module it replaces Swift's own function. Use
 /// `Swift.print` only for pictures with their own escape sequences.
@@ -12,12 +15,14 @@ package func print(json: JSON) { print(json.text) }
 
 private let isTerminal = isatty(STDOUT_FILENO) == 1
 
-/// Writes such a line to standard error, without the passwords in URLs, because people copy errors into reports.
+/// Writes a line to standard error, made safe for a terminal. Passwords in URLs are hidden, because people copy errors
+/// into reports.
 package func complain(_ text: some StringProtocol) {
     writeError(TableText.shown(URLPassword.hidden(String(text))) + "\n")
 }
 
-/// Foundation's own way ends the process if the disk is full or the pipe is closed.
+/// Writes to standard error, and ignores failures. Foundation's way would end the process if the disk is full or the
+/// pipe is closed.
 package func writeError(_ text: String) {
     var rest: ArraySlice<UInt8> = Array(text.utf8)[...]
     while !rest.isEmpty {
@@ -40,7 +45,7 @@ package enum URLPassword {
                 position += 1
                 continue
             }
-            // It goes up to the last @, because a password that is not encoded may hold an @ or a slash.
+            // The hidden part goes up to the last @, because a password that is not encoded may hold an @ or a slash.
             let start = position + 3
             let end = bytes[start...].firstIndex { $0 <= 0x20 || $0 == UInt8(ascii: "\"") } ?? bytes.count
             if let at = bytes[start..<end].lastIndex(of: UInt8(ascii: "@")) {

@@ -1,6 +1,7 @@
 package import ArgumentParser
 
-/// The commands that only talk to a node or work on files, and so run no node in their own process.
+/// Lists this module's commands for the root command in the module Node, so that their types need not be visible there.
+/// These commands only talk to a node or work on files, and run no node in their own process.
 package enum Subcommand {
     package static var admin: any ParsableCommand.Type { AdminCommand.self }
     package static var backfill: any ParsableCommand.Type { BackfillCommand.self }

@@ -1,7 +1,8 @@
 package import ArgumentParser
 internal import Foundation
 
-/// The flags of every command that talks to a node.
+/// The flags of every command that talks to a node. From them, the environment and the saved log-in, it makes the
+/// ``NodeClient``.
 package struct ClientFlags: ParsableArguments {
     @Option(
         help: ArgumentHelp(
@@ -18,7 +19,8 @@ package struct ClientFlags: ParsableArguments {
         get throws(ConfigurationFailure) { try client(for: nil) }
     }
 
-    /// - Parameter project: the one that has the environments, if it is not this folder's.
+    /// Makes the client. `project` is the project in which `--env` is looked up; with nil, it is the project around the
+    /// current folder.
     package func client(for project: Project?) throws(ConfigurationFailure) -> NodeClient {
         let given: Credentials = try credentials.read()
         let url: NodeURL = try Self.url(try address(in: project), prefersTLS: given.authority != nil)
@@ -37,7 +39,8 @@ package struct ClientFlags: ParsableArguments {
         return address
     }
 
-    /// `HOST:PORT` means plain HTTP, unless `prefersTLS`, or the user has logged in there with TLS.
+    /// Parses a node's address. `HOST:PORT` means plain HTTP, unless `prefersTLS` is set or the user has logged in
+    /// there with TLS.
     package static func url(_ given: String?, prefersTLS: Bool = false) throws(ConfigurationFailure) -> NodeURL {
         let address: String = given ?? ProcessInfo.processInfo.environment["DATAPRISM_URL"] ?? "127.0.0.1:7070"
         if address.contains("://") { return try NodeURL(address) }
@@ -50,7 +53,8 @@ package struct ClientFlags: ParsableArguments {
     package init() {}
 }
 
-/// No flag takes a secret itself, because everybody on a machine can see the flags of its processes.
+/// The flags that name the files with a user's credentials. No flag takes a secret itself, because everybody on a
+/// machine can see the flags of its processes.
 struct CredentialFlags: ParsableArguments {
     @Option(
         help: ArgumentHelp(
@@ -95,6 +99,7 @@ struct CredentialFlags: ParsableArguments {
     }
 }
 
+/// The flag `--env`, which chooses one of the environments in a project's `project.yaml`.
 package struct EnvironmentFlag: ParsableArguments {
     @Option(name: .customLong("env"), help: ArgumentHelp("An environment of the project.", valueName: "name"))
     package var name: String?

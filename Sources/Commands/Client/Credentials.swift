@@ -5,9 +5,11 @@ internal import NIOSSL
 /// or certificate that proves who the user is.
 package struct Credentials: Sendable, Codable, Equatable {
     var token: String?
-    /// The certificates, in PEM, of the authorities that may have signed the node's. nil for those of the system.
+    /// The PEM certificates of the authorities that may have signed the node's certificate. With nil, the system's
+    /// authorities are trusted.
     var authority: String?
-    /// The paths of the user's certificate and its key. They are read each time, because they are renewed.
+    /// The paths of the user's certificate and its key. The files are read each time, because they may have been
+    /// renewed.
     var certificateFile: String?
     var keyFile: String?
 
@@ -19,7 +21,7 @@ package struct Credentials: Sendable, Codable, Equatable {
         self.keyFile = keyFile
     }
 
-    /// The token that a file, a variable or a person has given.
+    /// Checks and trims a token that a file, a variable or a person has given. `place` names that source in the error.
     package static func token(_ text: String, from place: String) throws(ConfigurationFailure) -> String {
         let token: String = text.trimmingCharacters(in: .whitespacesAndNewlines)
         guard !token.isEmpty, token.utf8.allSatisfy({ (0x21...0x7E).contains($0) }) else {
@@ -32,7 +34,8 @@ package struct Credentials: Sendable, Codable, Equatable {
         try token(String(decoding: PrivateFile.read(path, "token-file"), as: UTF8.self), from: "token-file: \(path)")
     }
 
-    /// These, and of `others` what these lack. A token and a certificate are never mixed, as they may be of two users.
+    /// Returns these credentials, with the missing parts taken from `others`. A token and a certificate are never
+    /// mixed, because they may belong to two different users.
     func completed(by others: Credentials) -> Credentials {
         var all: Credentials = token == nil && certificateFile == nil ? others : self
         all.authority = authority ?? others.authority

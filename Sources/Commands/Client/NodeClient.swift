@@ -7,16 +7,18 @@ package import NIOCore
 internal import NIOHTTP1
 internal import NIOSSL
 
-/// Sends requests to a running node over HTTP, with TLS if its URL says so.
+/// The HTTP client with which commands talk to a running node. It adds the user's credentials, uses TLS if the URL says
+/// so, and turns failures into messages that say what to do.
 package struct NodeClient: Sendable {
     private let address: NodeURL
-    /// The value of that header.
+    /// The value of the Authorization header.
     var authorization: String?
     private let tls: TLSConfiguration?
     /// Whether a person has written the SQL. The commands' own SQL relies on the standard search path and time zone.
     var usesSettingsOfRole: Bool = false
 
-    /// With the value `standard`, a request to `/sql` begins without the settings of its role.
+    /// The header that, with the value `standard`, makes a request to `/sql` begin without the settings of the user's
+    /// role.
     package static let settingsHeader: String = "Dataprism-Settings"
 
     package var url: String { address.text }
@@ -24,8 +26,8 @@ package struct NodeClient: Sendable {
     /// The most bytes of an answer.
     fileprivate static let answerBytesMax = 1 << 30
 
-    /// Tries to connect only once, so that a user knows at once when no node is there. It follows no redirect, which could
-    /// lead a secret to another place.
+    /// The shared HTTP clients. They try to connect only once, so that a user knows at once when no node is there. They
+    /// follow no redirect, because that could lead a secret to another place.
     private static let http: HostClients = HostClients(
         HTTPClient.Configuration(redirectConfiguration: .disallow, timeout: .init(connect: .seconds(15))))
 
@@ -58,7 +60,8 @@ package struct NodeClient: Sendable {
         }
     }
 
-    /// Whether a text has `CREATE USER … PASSWORD`, or the like, or `DROP TOKEN` with the token itself. It need not be valid.
+    /// Whether a text has `CREATE USER … PASSWORD` or the like, or `DROP TOKEN` with the token itself. The text need
+    /// not be valid SQL.
     private static func holdsSecret(_ text: String) -> Bool {
         var (isOfUser, before): (Bool, Substring) = (false, "")
         for word in text.lowercased().split(whereSeparator: { !$0.isLetter && $0 != "_" }) {
@@ -124,11 +127,11 @@ package struct NodeClient: Sendable {
             withAllowedCharacters: CharacterSet(charactersIn: "0"..."z").intersection(.alphanumerics)) ?? text
     }
 
-    /// The node does not know who asks.
+    /// Makes the error for a request that the node has refused because it does not know the user.
     private func refusal(_ body: String) -> CommandFailure {
         var failure: CommandFailure = CommandFailure(answer: body)
         failure.isUnauthenticated = true
-        // The node's hint is for programs.
+        // The node's own hint is meant for programs, so it is replaced by a hint for people.
         failure.description = String(failure.description.prefix { $0 != "\n" })
         guard authorization?.hasPrefix("Basic") != true else { return failure }
         failure.description +=
@@ -139,7 +142,7 @@ package struct NodeClient: Sendable {
         return failure
     }
 
-    /// Why there is no answer, and what to do about it.
+    /// Returns a message that says why no answer came, and what to do about it.
     private func failure(_ error: any Error) -> String {
         if let reason = Self.tlsReason(error) { return "TLS with \(url) failed: \(reason)" }
         if error as? HTTPClientError == .remoteConnectionClosed || error is NIOSSLError {
@@ -152,7 +155,7 @@ package struct NodeClient: Sendable {
         return "no node answers at \(url) (\(RequestFailure.reason(error))); start one with: dataprism dev FILE.sql"
     }
 
-    /// What has gone wrong with TLS, and what to do. nil for other errors.
+    /// Returns what has gone wrong with TLS and what to do, or nil if the error is not about TLS.
     private static func tlsReason(_ error: any Error) -> String? {
         let isMismatch: Bool = error is ServerIdentity.Mismatch
         guard isMismatch || error is NIOSSLError || error is NIOSSLExtraError || error is BoringSSLError else {
@@ -175,7 +178,7 @@ package struct NodeClient: Sendable {
             return
                 "the node does not accept your certificate; it must be one for clients, from the node's --http-client-ca"
         }
-        // The library's name for it, without the place in its source code.
+        // Any other error is shown by the library's name for it, without the place in the library's source code.
         guard let name = text.firstRange(of: "OPENSSL_internal:") else { return "the handshake failed" }
         return text[name.upperBound...].prefix { $0.isLetter || $0.isNumber || $0 == "_" }.lowercased().replacing(
             "_", with: " ")
@@ -201,9 +204,10 @@ package struct NodeClient: Sendable {
 }
 
 extension NodeClient.Answer {
-    /// Throws the node's error, if it is one.
+    /// Returns this answer if it is a success, and otherwise throws the node's error.
     ///
-    /// - Parameter hidingPosition: for a statement that the user has not written.
+    /// - Parameter hidingPosition: whether to leave out the error's position, for a statement that the user has not
+    ///   written.
     package func checked(hidingPosition: Bool = false) throws(CommandFailure) -> Self {
         guard status != 200 else { return self }
         var failure: CommandFailure = CommandFailure(answer: body)

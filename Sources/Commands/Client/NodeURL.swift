@@ -1,13 +1,14 @@
 internal import Foundation
 
-/// The address of a node, as a user has given it.
+/// The checked URL of a node, as a user has given it. It knows whether secrets may be sent there, and under which name
+/// a log-in for it is saved.
 package struct NodeURL: Sendable {
     /// The URL, without a slash at its end.
     let text: String
     let isEncrypted: Bool
-    /// Whether a secret may be sent there.
+    /// Whether a secret may be sent there, because the connection uses TLS or stays on this machine.
     let isPrivate: Bool
-    /// The same for all ways to write this address, such as `https-a.example.com-7070`.
+    /// A text that is the same for all ways to write this address, such as `https-a.example.com-7070`.
     let identity: String
 
     package init(_ given: String) throws(ConfigurationFailure) {

@@ -1,7 +1,8 @@
 internal import Foundation
 internal import Glibc
 
-/// What `dataprism login` has kept for one URL: a file in the user's configuration directory that nobody else can read.
+/// The log-in that `dataprism login` has saved for one URL, so that later commands need no credentials. It is a file in
+/// the user's configuration directory that nobody else can read.
 struct RememberedLogIn {
     /// The path of the file. It is nil if the user has no home directory.
     let path: String?

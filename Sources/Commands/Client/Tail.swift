@@ -19,10 +19,11 @@ final class Tail {
 
     /// The epoch of the first rows, and where the subscription resumes.
     private var (epoch, token): (Int64, String) = (0, "")
-    /// The last offset that was seen of each partition. The others have nothing new up to the time `since`.
+    /// The last offset that was seen in each partition. The partitions that are missing here have nothing new up to the
+    /// time `since`.
     private var offsets: [Int: Int64] = [:]
     private var since: String?
-    /// How often each row was there.
+    /// How often each row occurred in the previous answer.
     private var present: [Substring: Int] = [:]
 
     static let rowsMax: Int = 100_000
@@ -58,7 +59,7 @@ final class Tail {
             } catch let failure as CommandFailure where failure.mayPass {
                 if !exchange(&isAway, with: true) { complain("trying again: \(failure)") }
             }
-            // A costly query takes a fifth of the time at most.
+            // The pause makes sure that a costly query takes at most a fifth of the time.
             try await Task.sleep(for: max(.milliseconds(300), subscribes || isAway ? .zero : (.now - began) * 4))
         }
     }
@@ -91,7 +92,7 @@ final class Tail {
 
     // MARK: Subscribing
 
-    /// Returns when the node ends the subscription. Returns false if the relation takes none.
+    /// Prints changes until the node ends the subscription. Returns false if the relation cannot be subscribed to.
     private func subscribe(_ hasOffsets: Bool) async throws -> Bool {
         let path: String = "/views/\(NodeClient.escaped(name))/changes?rows=false&after=\(NodeClient.escaped(token))"
         return try await node.exchange("GET", path) { response in
@@ -121,10 +122,10 @@ final class Tail {
         }
     }
 
-    /// Each line of an event's data has one change.
+    /// Prints the changes of one server-sent event. Each line of the event's data has one change.
     private func show(_ event: [String]) throws {
         let data: [Substring] = event.filter { $0.hasPrefix("data: ") }.map { $0.dropFirst("data: ".count) }
-        // If it is for good, the next attempt is refused with the reason.
+        // If the error is permanent, the next attempt to subscribe is refused with the reason.
         guard !event.contains("event: error") else { return complain(NodeClient.message(data.joined())) }
         let number: Int64 = data.first.flatMap { OrderedRow($0)?["epoch"] }.flatMap { Int64($0) } ?? 0
         let changes: [ChangeLines.Change] = data.compactMap { line in
@@ -141,7 +142,8 @@ final class Tail {
 
     // MARK: Asking again
 
-    /// Returns whether more may be waiting. The node skips records only by plain bounds, so each gets a query.
+    /// Prints the records that are new, and returns whether more may be waiting. The node skips records only by plain
+    /// bounds, so each bound gets its own query.
     private func showNewRecords() async throws -> Bool {
         let newer: String = since.map { " AND _append_time > \(SQLText.literal($0))" } ?? ""
         var (bounds, next): ([String], Int) = ([], 0)

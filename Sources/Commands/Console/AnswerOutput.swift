@@ -1,7 +1,8 @@
 internal import Foundation
 internal import Glibc
 
-/// Where answers go: to standard output, to a pager if they are longer than the screen, or to a file.
+/// Writes the answers of `dataprism sql`: to standard output, to a pager if they are longer than the screen, or to the
+/// file that `\o` has named.
 final class AnswerOutput {
     /// Whether a pager may be used, because a person is at the terminal.
     var hasPager: Bool
@@ -54,7 +55,7 @@ final class AnswerOutput {
         guard !command.trimmingCharacters(in: .whitespaces).isEmpty else { return false }
         // less ends by itself if everything fits, and leaves the rows on the screen. Long lines scroll sideways.
         setenv("LESS", "FRSX", 0)
-        // A user who leaves the pager early has seen enough.
+        // SIGPIPE is ignored, because a user who leaves the pager early has simply seen enough.
         let before = signal(SIGPIPE, SIG_IGN)
         defer { signal(SIGPIPE, before) }
         fflush(nil)

@@ -5,7 +5,7 @@ internal import SQL
 /// that progress in its answer to a query of the view.
 struct BuildNotices: Sendable {
     private let node: NodeClient
-    /// The names, as a statement writes them.
+    /// The names of the new views, quoted for SQL.
     private let views: [String]
 
     private static let interval: Duration = .seconds(2)
@@ -34,7 +34,7 @@ struct BuildNotices: Sendable {
                 }
             }
         } catch {
-            // The statement itself tells what is wrong with the node.
+            // The error is ignored, because the statement itself reports what is wrong with the node.
             return
         }
     }

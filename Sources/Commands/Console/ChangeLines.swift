@@ -1,9 +1,10 @@
 internal import ArgumentParser
 internal import Foundation
 
-/// Prints the changes of a relation as they come: as the rows of an endless table, or as JSON lines.
+/// Prints the changes of a relation for `dataprism tail` as they come: as the rows of an endless table, or as JSON
+/// lines.
 struct ChangeLines {
-    /// The row is a JSON object.
+    /// A row as a JSON object, and how often it was added or, if negative, removed.
     typealias Change = (diff: Int, row: Substring)
 
     private let json: Bool
@@ -15,14 +16,14 @@ struct ChangeLines {
 
     init(json: Bool) { self.json = json }
 
-    /// - Parameter columns: their names, in case there are no rows.
+    /// Prints the changes. `columns` has the columns' names, in case there are no rows.
     mutating func show(_ changes: [Change], columns: [String]? = nil) throws(ExitCode) {
         if json {
             for (diff, row) in changes { print("{\"diff\":\(diff),\"row\":\(row)}") }
         } else {
             showTable(changes.compactMap { diff, row in OrderedRow(row).map { (diff, $0) } }, columns)
         }
-        // A reader such as head has had enough.
+        // If a reader such as `head` has closed the pipe, the command ends successfully.
         var output: pollfd = pollfd(fd: STDOUT_FILENO, events: 0, revents: 0)
         if fflush(nil) != 0 { throw errno == EPIPE ? .success : .failure }
         if poll(&output, 1, 0) > 0 { throw .success }

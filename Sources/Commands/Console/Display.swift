@@ -11,10 +11,10 @@ package enum Display {
             "[\(String(repeating: "█", count: filled))\(String(repeating: "░", count: 30 - filled))] \(Int(share * 100)) %"
     }
 
-    /// How far a sink is behind, from microseconds; nothing of what is no sink.
+    /// Formats how far a sink is behind. The text is empty for nil, which connectors other than sinks have.
     static func lag(_ microseconds: Int64?) -> String { microseconds.map { count($0 / 1_000_000) + " s" } ?? "" }
 
-    /// An age in the largest unit of which it has two, from microseconds.
+    /// Formats an age in the largest unit that fits into it at least twice.
     package static func age(_ microseconds: Int64?) -> String {
         guard let seconds = microseconds.map({ $0 / 1_000_000 }) else { return "" }
         let units: [(seconds: Int64, name: String)] = [(86_400, "days"), (3_600, "h"), (60, "min")]

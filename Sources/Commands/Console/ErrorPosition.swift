@@ -1,6 +1,6 @@
-/// The place of an error in a text. It is shown as its line with a mark below.
+/// Finds the line and the column of an error in an SQL text, and shows that line with a mark below the place.
 package struct ErrorPosition {
-    /// Both start at 1. The column counts characters.
+    /// The line and the column both start at 1. The column counts Unicode scalars.
     package let line: Int
     package let column: Int
     /// The line's text.
@@ -24,7 +24,8 @@ package struct ErrorPosition {
     /// The most columns of a line that are shown around the place.
     private static let widthMax = 100
 
-    /// The line after `prefix`, and the mark below. Only the part around the place is shown of a long line.
+    /// Returns the line behind `prefix`, and a second line with the mark. Of a long line, only the part around the
+    /// error is shown.
     package func lines(_ prefix: String) -> [String] {
         var shown = Array(TableText.printable(content).unicodeScalars)
         var offset = min(column - 1, shown.count)

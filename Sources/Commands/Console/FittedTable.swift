@@ -1,7 +1,7 @@
 internal import Foundation
 
-/// A table that is no wider than the terminal. It leaves out columns that say little, and breaks long texts into
-/// several lines.
+/// Lays out a table so that it is no wider than the terminal. It leaves out the least useful columns, and breaks long
+/// texts into several lines.
 package struct FittedTable {
     let names: [String]
     let rows: [[String]]
@@ -48,7 +48,7 @@ package struct FittedTable {
         var chunks: [String] = []
         var start = text.startIndex
         var index = start
-        /// The last blank of the chunk, and how wide the chunk is up to there.
+        /// The last blank in the current chunk. `used` is the chunk's width so far.
         var blank: String.Index?
         var used = 0
         while index < text.endIndex {
@@ -71,7 +71,7 @@ package struct FittedTable {
 }
 
 extension TableText {
-    /// Prints a table. A terminal gets one that fits, anything else gets all columns.
+    /// Prints a table. On a terminal, the table is made to fit. Any other output gets all columns.
     package static func show(_ names: [String], _ rows: [[String]], numbers: Set<Int>, expendable: [String] = []) {
         let table = FittedTable(
             names: names, rows: rows, isNumber: names.indices.map { numbers.contains($0) }, expendable: expendable)

@@ -1,17 +1,19 @@
 internal import Actors
 internal import Coordination
 
-/// What was found in a table's records that may surprise their sender, such as fields without a column.
+/// The notes that `dataprism status` and a running node print about a table's records. They name what may surprise the
+/// sender, such as fields that match no column.
 package struct InputNotes: Sendable {
     package let table: String
     package let lines: [String]
-    /// Changes when something else is found, but not with the numbers of records.
+    /// A text that changes when something new is found, but not when only the numbers of records change. With it, a
+    /// note is printed only once.
     package let key: String
 
-    /// More fields are only counted.
+    /// The most fields that are named. Further fields are only counted.
     private static let fieldsMax = 5
 
-    /// nil if there is nothing to say.
+    /// Returns nil if there is nothing to say.
     ///
     /// - Parameter fields: fields that match no column, with the number of records that have them.
     init?(table: String, notes: [String], fields: [String: Int64]) {

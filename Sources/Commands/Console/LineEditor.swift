@@ -2,7 +2,7 @@ internal import CEdit
 internal import Coordination
 internal import Foundation
 
-/// Reads lines from a person, with editing and history (libedit), or from a pipe.
+/// Reads the lines of the SQL console: from a person, with editing and history (libedit), or from a pipe.
 final class LineEditor {
     let isInteractive = isatty(STDIN_FILENO) == 1
     /// Whether Ctrl-C ended the last line. The line is then empty.

@@ -1,9 +1,10 @@
 internal import Dataflow
 
-/// One JSON object with its keys in order, as the node writes rows. Arrays and objects inside it stay text.
+/// Parses one JSON object of a node's answer, usually a row, and keeps its keys in order, so that commands can show the
+/// columns as the node sent them. Nested arrays and objects stay text.
 package struct OrderedRow {
     private(set) var names: [String] = []
-    /// nil for null.
+    /// The values as text. nil stands for JSON's null.
     package private(set) var values: [String?] = []
     private(set) var isNumber: [Bool] = []
 

@@ -2,6 +2,9 @@ package import Dataflow
 internal import Foundation
 internal import Reading
 
+// Formats the answers of SQL statements for a terminal or a file. `SQLAnswer` holds an answer's cells, and
+// `AnswerStyle` turns them into a table, a list of columns, or CSV.
+
 /// A node's answer to statements: the rows of the last query, or one word for each statement without rows.
 package struct SQLAnswer {
     var names: [String] = []
@@ -10,7 +13,7 @@ package struct SQLAnswer {
     private var isNumber: [Bool] = []
     /// For each row, which of its values are numbers. Empty if that is not known.
     private var numbers: [[Bool]] = []
-    /// Such as `CREATE TABLE`; empty for a query.
+    /// The result of each statement without rows, such as `CREATE TABLE`. It is empty for a query.
     var results: [String] = []
     /// The number of rows, and how long the query took.
     var summary = ""
@@ -45,7 +48,8 @@ package struct SQLAnswer {
         self.summary = summary
     }
 
-    /// The names, and then the rows. Each cell is as `formula` returns it if spreadsheets would run it.
+    /// Returns the names, and then the rows. A text that a spreadsheet would run as a formula is passed through
+    /// `formula`.
     func grid(_ formula: (String) -> String) -> [[String?]] {
         ([names] + cells).enumerated().map { row, values in
             values.enumerated().map { column, value in
@@ -120,7 +124,7 @@ package struct AnswerStyle {
 
 /// Rows as in RFC 4180, but with plain line ends. NULL is an empty field, an empty text is `""`.
 enum CSVText {
-    /// - Parameter quoting: the further bytes that need quotes.
+    /// Returns a line for each row. `quoting` names further bytes that need quotes.
     static func lines(_ rows: [[String?]], quoting: (UInt8) -> Bool = { _ in false }) -> [String] {
         rows.map { row in row.map { field($0, quoting) }.joined(separator: ",") }
     }

@@ -17,9 +17,10 @@ package final class SQLClient {
     /// node as a whole.
     package var customStatements: [any CustomStatement.Type] = []
     let output: AnswerOutput
-    /// What this client has appended. Later answers cover it.
+    /// The position of this client's writes in the log. Later answers cover it.
     private var written = Frontier()
-    /// The SET statements that hold, by name. Each request is a new session, so it begins with them.
+    /// The SET statements that are in effect, by the setting's name. Each request is a new session, so it begins with
+    /// them.
     private var settings: [String: String] = [:]
 
     package init(_ node: NodeClient, json: Bool, isInteractive: Bool) {
@@ -141,7 +142,7 @@ package final class SQLClient {
         return (answer, ContinuousClock.now - started)
     }
 
-    /// nil if Ctrl-C was typed before the answer came.
+    /// Sends a request. Returns nil if Ctrl-C was typed before the answer came.
     private func request(_ path: String, _ text: String) async throws -> NodeClient.Answer? {
         var own: NodeClient = node
         own.usesSettingsOfRole = true
@@ -159,7 +160,8 @@ package final class SQLClient {
     }
 }
 
-/// The statements of a text. Each stays on its lines, so that errors name the right line.
+/// Rebuilds some of a text's statements as a new text in which each stays on its original lines, so that errors name
+/// the right line.
 private struct LinedStatements {
     private let text: String.UnicodeScalarView
 

@@ -1,7 +1,8 @@
 internal import Foundation
 package import SQL
 
-/// Runs statements and commands line by line: typed by a person, or read from a pipe.
+/// The console of `dataprism sql`, which works like psql. It reads lines from a person or a pipe, and runs each
+/// finished statement and each backslash command.
 package final class SQLConsole {
     private let client: SQLClient
     private let editor: LineEditor
@@ -171,7 +172,7 @@ package final class SQLConsole {
         return false
     }
 
-    /// Turns a form of rows on, or off if it is on. `on` and `off` choose one.
+    /// Turns a style of rows on, or off if it is on already. The arguments `on` and `off` choose explicitly.
     private func setRows(_ argument: String, _ rows: AnswerStyle.Rows) -> Bool {
         let isOn = client.style.rows == rows
         switch argument {

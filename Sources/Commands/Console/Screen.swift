@@ -1,11 +1,12 @@
 internal import Foundation
 
-/// The terminal that standard output goes to. It makes lines fit.
+/// The size of the terminal that standard output goes to. It clips lines and chooses parts, so that a screen that is
+/// redrawn neither wraps nor scrolls.
 package struct Screen: Sendable {
     package var columns: Int
     package var rows: Int
 
-    /// The terminal's present size. 80 by 24 if it does not say.
+    /// The terminal's present size, or 80 by 24 if the terminal does not report one.
     package static var current: Screen {
         var size = winsize()
         guard ioctl(STDOUT_FILENO, UInt(TIOCGWINSZ), &size) == 0, size.ws_col > 0, size.ws_row > 0 else {

@@ -1,8 +1,8 @@
 internal import Foundation
 internal import Glibc
 
-/// The statements of earlier sessions. They are kept in the user's state directory, one per line, in a file that only
-/// its owner can read.
+/// The SQL console's history of statements. They are kept in the user's state directory, one per line, in a file that
+/// only its owner can read.
 ///
 /// Several sessions may append at once. Line ends inside a statement are written as `\n`, and backslashes are doubled.
 struct StatementHistory {
@@ -10,7 +10,7 @@ struct StatementHistory {
 
     /// How many statements are kept. The file is cut to them when a session begins.
     static let statementsMax = 1000
-    /// A larger file is not our history.
+    /// The largest history that is read. A larger file cannot have been written by the console.
     private static let bytesMax = 16 << 20
 
     /// Makes the file if it is missing. nil if it cannot be written.

@@ -1,6 +1,7 @@
 package import Dataflow
 
-/// Shows rows as an aligned table, with numbers to the right.
+/// Shows rows as an aligned table, with numbers to the right. It also makes foreign text safe for a terminal, and
+/// measures how wide a text is there.
 package enum TableText {
     package static func lines(_ result: QueryResult, rowsMax: Int = .max) -> [String] {
         let names = result.columns.map(\.name)
@@ -52,8 +53,9 @@ package enum TableText {
         }
     }
 
-    /// Whole lines, for people or in JSON. Line ends and tabs stay. Other control characters become JSON escapes, so
-    /// that a JSON object keeps its meaning.
+    /// Makes a text of several lines safe for a terminal. Line ends and tabs stay. Other ASCII control characters
+    /// become visible signs, and the remaining unprintable characters become JSON escapes, so that a JSON object keeps
+    /// its meaning.
     package static func shown(_ text: some StringProtocol) -> String {
         func isHidden(_ scalar: Unicode.Scalar) -> Bool { isUnprintable(scalar) && scalar != "\n" && scalar != "\t" }
         let isPlain = text.utf8.allSatisfy { $0 >= 0x20 && $0 < 0x7F || $0 == 0x0A || $0 == 0x09 }

@@ -1,14 +1,16 @@
 internal import Foundation
 internal import Yams
 
-/// A folder with a `project.yaml`, as docs/projects.md describes it.
+/// A project: a folder with a `project.yaml`, which holds a pipeline's SQL files, seeds (CSV reference data), tests and
+/// plug-ins. This type reads the settings and finds the files. docs/projects.md describes the layout.
 package struct Project: Sendable {
     package struct Environment: Sendable {
         var url: String?
         package var variables: [String: String] = [:]
     }
 
-    /// Each list is sorted. Paths are as the user would type them.
+    /// The project's files by kind. Each list is sorted, and its paths are as the user would type them. `standIns` are
+    /// the SQL files in `tests`, which replace relations during tests.
     package struct Files {
         package var sql: [String] = []
         package var seeds: [String] = []
@@ -27,7 +29,7 @@ package struct Project: Sendable {
     private var environments: [String: Environment] = [:]
     private var ignored: [String] = []
     package private(set) var hasAllGrants: Bool = false
-    /// The ids of the effects that it agrees to.
+    /// The ids of the harmful effects that the project accepts for its releases.
     package private(set) var accepted: [String] = []
 
     package func path(_ inner: String) -> String {
@@ -123,7 +125,7 @@ package struct Project: Sendable {
         return found
     }
 
-    /// As it is written, so that `007` and `no` stay what they are.
+    /// Returns a value exactly as it is written, so that YAML does not turn `007` or `no` into something else.
     private func text(_ node: Yams.Node) throws(ConfigurationFailure) -> String {
         guard let text: String = node.scalar?.string, !text.contains(where: \.isNewline) else {
             throw failure(node, "a single value on one line is expected here")
@@ -153,7 +155,8 @@ package struct Project: Sendable {
 
     package var pluginFolder: String? { Self.isFolder(path("plugins")) ? path("plugins") : nil }
 
-    /// A folder that cannot be read is an error, because a release would drop what it defines.
+    /// Finds the project's files. A folder that cannot be read is an error, because a release would drop the relations
+    /// that are defined in it.
     package func files() throws(ConfigurationFailure) -> Files {
         var (all, open, seen): ([String], [String], Set<String>) = ([], [""], [])
         while let inner: String = open.popLast() {
@@ -163,7 +166,7 @@ package struct Project: Sendable {
             do { names = try FileManager.default.contentsOfDirectory(atPath: place) } catch {
                 throw ConfigurationFailure("\(place): cannot be read: \(error.localizedDescription)")
             }
-            // Another project, or a virtual environment of Python.
+            // A subfolder that is another project, or a virtual environment of Python, is skipped.
             if !inner.isEmpty, names.contains(Self.fileName) || names.contains("pyvenv.cfg") { continue }
             for name in names.sorted() where !name.hasPrefix(".") && !["node_modules", "__pycache__"].contains(name) {
                 let own: String = inner + name

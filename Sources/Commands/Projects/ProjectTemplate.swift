@@ -1,4 +1,5 @@
-/// The files of `dataprism new project`.
+/// The contents of the files that `dataprism new project` writes: settings, a README, a CI job, and a small example
+/// pipeline with tests.
 struct ProjectTemplate {
     let name: String
     let hasExample: Bool
@@ -7,7 +8,7 @@ struct ProjectTemplate {
         frame + (hasExample ? Self.example : ["sql", "seeds", "tests"].map { ("\($0)/.gitkeep", "") })
     }
 
-    /// What to do first.
+    /// The first commands that the user should run.
     var steps: String {
         guard hasExample else { return "  # write tables and views into sql/, and then:\n  dataprism dev --watch" }
         return """

@@ -3,7 +3,8 @@ internal import Connectors
 package import Dataflow
 package import Reading
 
-/// Cuts an input into the bodies of pushes, between records. Each body repeats the header.
+/// Cuts the input of `dataprism push` into request bodies of about 2 MB, so that a file of any size can be sent. It
+/// cuts only between records, and each body repeats the input's header.
 package struct BatchCutter {
     package struct Batch {
         var body: [UInt8] = []
@@ -14,7 +15,7 @@ package struct BatchCutter {
     private let input: PushInput
     private let table: TableSchema
     private let converts: Bool
-    /// These are known after the first lines.
+    /// The input's layout, and the reader for it. They are known after the first lines.
     package private(set) var layout: InputLayout?
     private var reader: (any RecordReader)?
     private var converter: CSVConverter?
@@ -26,20 +27,19 @@ package struct BatchCutter {
     private var (inputLine, bodyLine): (Int, Int) = (1, 1)
 
     private static let bodyBytes: Int = 2 << 20
-    /// Records of a slow pipe wait so long for more.
+    /// How long the records from a slow pipe wait for more before they are sent.
     private static let linger: Duration = .milliseconds(200)
 
-    /// - Parameters:
-    ///   - table: says how the input is read.
-    ///   - converts: whether it is CSV that is to become JSON.
+    /// Makes a cutter. `table` says how the input is read, and `converts` whether it is CSV that must be converted to
+    /// JSON.
     package init(_ input: PushInput, as table: TableSchema, converts: Bool) {
         (self.input, self.table, self.converts) = (input, table, converts)
     }
 
-    /// What the node cannot notice, because it gets another text.
+    /// The notes about the input that the node cannot make itself, because it only sees the converted text.
     var notes: [String] { converts ? layout?.notes ?? [] : [] }
 
-    /// nil at the end.
+    /// Returns the next batch, or nil at the end of the input.
     package mutating func next() throws -> Batch? {
         var batch: Batch = Batch()
         var due: ContinuousClock.Instant?

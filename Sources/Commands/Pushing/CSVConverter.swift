@@ -1,7 +1,8 @@
 internal import Dataflow
 internal import Reading
 
-/// Makes JSON lines of CSV, for a table that reads JSON. An empty field is left out, so its column gets its default.
+/// Converts CSV records to JSON lines, so that `dataprism push` can send a CSV file to a table that reads JSON. An
+/// empty field is left out, so its column gets its default.
 struct CSVConverter {
     /// The record as the log would hold it: with commas and doubled quotes, in the order of the columns.
     private var line: RecordBuilder
@@ -29,12 +30,13 @@ struct CSVConverter {
             body.removeSubrange(start...)
             RefusedRecord.append(record, because: problem, to: &body)
         }
-        // Documents and refused records may have line ends.
+        // Documents and refused records may contain line ends, which become blanks so that each record stays on one
+        // line.
         for place in start..<body.count where body[place] == 0x0A || body[place] == 0x0D { body[place] = 0x20 }
         body.append(0x0A)
     }
 
-    /// Returns what is wrong with the line.
+    /// Appends the current line as a JSON object. Returns what is wrong with the line, or nil.
     private mutating func appendObject(isDeleted: Bool, to body: inout [UInt8]) -> String? {
         body.append(UInt8(ascii: "{"))
         let (first, text): (Int, [UInt8]) = (body.count, line.bytes)

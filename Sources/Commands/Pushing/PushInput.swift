@@ -4,12 +4,13 @@ internal import Dataflow
 internal import Foundation
 internal import Reading
 
-/// A file or a pipe that is to be pushed. Reading blocks.
+/// The input of `dataprism push`: a file or a pipe. It gives either the stored bytes, or the text after decompression
+/// and conversion to UTF-8. Reading blocks.
 package final class PushInput {
     let name: String
     /// The first bytes of the input, as they are stored.
     private(set) var start: [UInt8] = []
-    /// nil for a pipe.
+    /// The file's size, or nil for a pipe.
     private(set) var size: Int64?
     private var path: String?
     private let descriptor: Int32
@@ -20,7 +21,7 @@ package final class PushInput {
 
     private static let chunkBytes: Int = 256 << 10
 
-    /// `-` is standard input.
+    /// Opens the input. `-` is standard input.
     package init(_ given: String) throws {
         name = given == "-" ? "standard input" : given
         descriptor = given == "-" ? dup(STDIN_FILENO) : open(given, O_RDONLY | O_CLOEXEC)
@@ -45,7 +46,7 @@ package final class PushInput {
     /// How many of its stored bytes were read.
     var position: Int64 { content?.position ?? piped }
 
-    /// Whether it is a pipe that has nothing more before that time.
+    /// Whether the input is a pipe on which nothing more arrives before `time`.
     func pauses(until time: ContinuousClock.Instant) -> Bool {
         guard path == nil else { return false }
         var request: pollfd = pollfd(fd: descriptor, events: Int16(POLLIN), revents: 0)
@@ -71,7 +72,7 @@ package final class PushInput {
         }
     }
 
-    /// The beginning of its text. It is not used up.
+    /// Returns the beginning of the input's text, without consuming it.
     func beginning(for table: TableSchema) throws -> [UInt8] {
         guard let own: FileContent = try makeContent(table) else { return start }
         return try Self.chunk(own.read) ?? []
@@ -86,7 +87,8 @@ package final class PushInput {
         return bytes
     }
 
-    /// nil for a pipe with plain UTF-8. Any other pipe is copied to a file first.
+    /// Returns a decoder for the input's text, or nil for a pipe with plain UTF-8. Any other pipe is copied to a file
+    /// first.
     private func makeContent(_ table: TableSchema) throws -> FileContent? {
         let format: any RecordFormat = ConnectorRegistry.shared.formats.format(of: table)
         if let path { return try FileContent(path, for: table, format: format) }

@@ -2,7 +2,8 @@ internal import AsyncHTTPClient
 internal import Foundation
 internal import NIOCore
 
-/// Sends batches one after the other, each exactly once, and adds up the answers.
+/// Sends the batches of `dataprism push` to a node, one after the other, and adds up the answers. Each batch has an
+/// idempotency key, so it is stored only once even if it must be sent again.
 struct PushSender {
     private struct Answer: Decodable {
         struct Refusal: Decodable {
@@ -21,7 +22,7 @@ struct PushSender {
     private let node: NodeClient
     private let path: String
     private(set) var (records, accepted): (Int64, Int64) = (0, 0)
-    /// The kinds of refusals, and the notes, that the user was told.
+    /// The kinds of refusals and the notes that were already printed.
     private var told: Set<String> = []
 
     /// How long a batch is sent again before the push fails.

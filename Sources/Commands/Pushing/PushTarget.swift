@@ -4,7 +4,8 @@ package import Dataflow
 internal import Foundation
 internal import Reading
 
-/// How a table reads pushes, as a node tells it to those who may push.
+/// A table's topic, format and columns, as a node reports them to `dataprism push`. From them, the command decides how
+/// to cut its input into batches, and whether to convert it.
 package struct PushTarget: Codable {
     /// The most bytes of a pushed body, both as sent and decompressed.
     package static let bodyBytesMax: Int = 64 << 20
@@ -33,7 +34,8 @@ package struct PushTarget: Codable {
         return table
     }
 
-    /// nil if only the node can read the table's format, so that the input must go in one chunk.
+    /// Returns the cutter for an input. Returns nil if only the node can read the table's format, so that the input
+    /// must be sent as one body.
     ///
     /// - Parameter given: the user's options, with the format.
     func cutter(for input: PushInput, _ given: [String: String]) throws -> BatchCutter? {
@@ -58,7 +60,7 @@ package struct PushTarget: Codable {
         if input.start.starts(with: "PAR1".utf8) { return "parquet" }
         if input.start.starts(with: "Obj\u{1}".utf8) { return "avro" }
         let text: [UInt8] = try input.beginning(for: schema("json", given))
-        // A stray zero costs only its record.
+        // A few zero bytes do not make the input binary, because a stray zero spoils only its own record.
         guard text.prefix(1_024).count(where: { $0 == 0 }) < 3 else {
             throw CommandFailure(
                 "\(input.name) is neither text, Parquet nor Avro; save it as CSV or JSON, or name its --format")

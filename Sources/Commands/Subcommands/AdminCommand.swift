@@ -106,7 +106,7 @@ struct AdminCommand: AsyncParsableCommand {
             let format = ISO8601DateFormatter()
             TableText.show(
                 ["offset", "time", "kind", "who", "what", "why", "refused"],
-                // A move notes its progress twice a second.
+                // A move notes its progress twice a second. Those entries are left out.
                 entries.filter { ($0["what"] as? String)?.hasSuffix(" more vnodes") != true }.map { entry in
                     let time = (entry["time"] as? NSNumber)?.doubleValue ?? 0
                     return [
@@ -256,6 +256,7 @@ extension AdminCommand {
     }
 }
 
+/// The node that an `admin` command acts on, and the reason to record in the history.
 struct NodeArgument: ParsableArguments {
     @Argument(help: "The node's name.")
     var node: String
@@ -274,7 +275,7 @@ struct NodeArgument: ParsableArguments {
     }
 }
 
-/// Sends requests to a node's operator interface.
+/// Sends requests to a node's admin API (`/admin/v1`), and prints the raw answer if `--json` was given.
 package struct AdminClient {
     private let flags: ClientFlags
 

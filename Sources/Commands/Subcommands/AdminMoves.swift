@@ -1,6 +1,9 @@
 internal import ArgumentParser
 internal import Coordination
 
+// `dataprism admin moves` and `dataprism admin rebalance`, which show and start the moving of work between nodes. Work
+// moves in vnodes, the hash ranges into which all keys are divided.
+
 extension AdminCommand {
     struct Moves: AsyncParsableCommand {
         static let configuration = CommandConfiguration(

@@ -4,7 +4,8 @@ internal import Coordination
 internal import Foundation
 internal import Log
 
-/// The `dataprism admin` reports about all nodes. Any node can answer them.
+/// The `dataprism admin` commands that print a table about the whole cluster: `workers`, `connectors`, `epochs`, `lag`
+/// and `recovery`. Any node can answer them.
 extension AdminCommand {
     struct Workers: AsyncParsableCommand {
         static let configuration = CommandConfiguration(

@@ -2,7 +2,8 @@ internal import ArgumentParser
 internal import Foundation
 internal import SQL
 
-/// `dataprism connector`, whose subcommands check, pause, resume and reset sources and sinks.
+/// `dataprism connector`, whose subcommands check, pause, resume and reset sources and sinks, and let a sink skip a
+/// refused row.
 struct ConnectorCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "connector", abstract: "Checks, pauses, resumes and resets sources and sinks.",
@@ -21,7 +22,7 @@ struct ConnectorCommand: AsyncParsableCommand {
         let text: String
     }
 
-    /// Asks a node to look at the other side. `options` are NAME=VALUE.
+    /// Asks a node to examine the external system of a connection, a source or a sink. Each of `options` is NAME=VALUE.
     static func check(_ name: String?, _ options: [String], _ flags: ClientFlags) async throws -> (
         findings: [Finding], json: String
     ) {
@@ -41,7 +42,7 @@ struct ConnectorCommand: AsyncParsableCommand {
         return (findings, answer.body)
     }
 
-    /// A statement as it is, and all else as comments if `asSQL`.
+    /// Prints the findings. A statement is printed as it is. With `asSQL`, all other findings become SQL comments.
     static func show(_ findings: [Finding], asSQL: Bool) {
         for finding in findings where finding.kind != "result" || !asSQL {
             let lines: [String] = finding.text.split(separator: "\n").map { TableText.printable(String($0)) }

@@ -1,7 +1,10 @@
 internal import ArgumentParser
 internal import SQL
 
-/// What the commands that correct history have in common. Each sends one statement.
+// The commands that correct past results: `dataprism replay` computes a view again, `backfill` lets late records count,
+// and `dead-letters` handles the records that were refused. Each sends one SQL statement to a node.
+
+/// The arguments that these commands share: a relation and a condition.
 struct CorrectionTarget: ParsableArguments {
     @Argument(help: "Its name, as in SQL.")
     var name: String
@@ -19,6 +22,7 @@ struct CorrectionTarget: ParsableArguments {
     }
 }
 
+/// The flags that limit a correction to a range of event times.
 package struct TimeFlags: ParsableArguments {
     @Option(help: "The first event time, such as '2026-03-01 10:00'.")
     var from: String?

@@ -73,7 +73,8 @@ package struct DescribeCommand: AsyncParsableCommand {
 
     /// The report about a file.
     ///
-    /// - Parameter name: the name under which a client has sent it. The table then takes pushes.
+    /// - Parameter name: the name under which a client has uploaded the file. With it, the statement creates a table
+    ///   that takes pushes, and not one that reads the file.
     package static func report(
         on file: String, options: [String: String] = [:], json: Bool = false, pushedAs name: String? = nil
     ) throws(CommandFailure)

@@ -2,7 +2,8 @@ internal import ArgumentParser
 internal import Foundation
 internal import SQL
 
-/// `dataprism erase`. It sends `ERASE` statements.
+/// `dataprism erase`, which removes records for good, such as a person's data. It sends one `ERASE` statement to count
+/// the records, asks the user, and sends another to erase them.
 struct EraseCommand: AsyncParsableCommand {
     static let configuration: CommandConfiguration = CommandConfiguration(
         commandName: "erase", abstract: "Removes a person's records for good.",

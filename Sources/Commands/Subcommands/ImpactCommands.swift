@@ -3,7 +3,10 @@ internal import Coordination
 internal import Dataflow
 internal import SQL
 
-/// `dataprism why`. It shows the rows of one `EXPLAIN WHY`.
+// Two commands for diagnosis: `dataprism why` explains why a view is late or large, and `dataprism plan stop` predicts
+// what an outage would affect. Each sends one `EXPLAIN` statement and formats the rows.
+
+/// `dataprism why`, which prints the rows of `EXPLAIN WHY`.
 struct WhyCommand: AsyncParsableCommand {
     static let configuration: CommandConfiguration = CommandConfiguration(
         commandName: "why", abstract: "Names what makes a view or a sink late or large.",
@@ -50,7 +53,7 @@ struct PlanCommand: AsyncParsableCommand {
               dataprism plan stop orders
             """, subcommands: [Stop.self])
 
-    /// It shows the rows of one `EXPLAIN STOP`.
+    /// `dataprism plan stop`, which prints the rows of `EXPLAIN STOP`.
     struct Stop: AsyncParsableCommand {
         static let configuration: CommandConfiguration = CommandConfiguration(
             commandName: "stop",
@@ -120,7 +123,8 @@ struct PlanCommand: AsyncParsableCommand {
             }
         }
 
-        /// A name without a kind is a node's if no relation has it.
+        /// Returns the SQL for what is to stop. A name without a kind means a node if a node has that name and no
+        /// relation does.
         private func subject(_ node: NodeClient) async throws -> String {
             let name: String = what.last ?? ""
             if what == ["log"] || what == ["node"] { return name.uppercased() }

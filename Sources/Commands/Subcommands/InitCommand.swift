@@ -156,12 +156,13 @@ struct InitCommand: ParsableCommand {
 
     /// The keys of a node's configuration file, besides those of its secrets.
     private func settings(_ host: String, isCluster: Bool) -> KeyFolder.Settings {
-        // On its own machine, a name often stands for a loopback address.
+        // The node binds all addresses, because a host's name often stands for a loopback address on its own machine.
         let bound: String = IPAddress(host) != nil || host == "localhost" ? host : "0.0.0.0"
         var values: [(key: String, value: String)] = [
             ("http", Self.address(bound, httpPort)), ("postgres", Self.address(bound, postgresPort)),
         ]
-        // Without the log of the others, a node must not start with one of its own.
+        // In a cluster, `log` is written even if it is empty, so that a node cannot start with a log of its own by
+        // mistake.
         if isCluster { values.append(("log", log ?? "")) }
         if let snapshots { values.append(("snapshots", snapshots)) }
         let name: String = String(host.replacing(":", with: "-").prefix(NodeName.lengthMax))

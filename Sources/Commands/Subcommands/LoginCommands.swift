@@ -76,7 +76,7 @@ struct LoginCommand: AsyncParsableCommand {
         }
     }
 
-    /// A line that a terminal does not show, or the first one of the standard input.
+    /// Reads a secret: from the terminal without showing it, or as the first line of standard input.
     private static func secret(_ prompt: String, _ what: String) throws(ConfigurationFailure) -> String {
         let line: String? = isatty(STDIN_FILENO) == 1 ? getpass(prompt).map { String(cString: $0) } : readLine()
         guard let line, !line.isEmpty else {

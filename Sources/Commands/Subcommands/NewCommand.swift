@@ -48,7 +48,7 @@ struct NewProjectCommand: ParsableCommand {
                 "\"\(template.name)\" is no name for a project; use up to 63 letters, digits, - and _")
         }
         let there: [String] = template.files.map(\.path).filter { access(folder.appending(path: $0).path, F_OK) == 0 }
-        // A new repository often has these.
+        // A new repository often has a README.md and a .gitignore already, and these are kept.
         if let other: String = there.first(where: { $0 != "README.md" && $0 != ".gitignore" }) {
             throw ConfigurationFailure("\(name)/\(other) is there already; choose another folder")
         }
@@ -87,7 +87,8 @@ struct NewPluginCommand: ParsableCommand {
         print("Made \(name). Next:\n  cd \(name)\n" + PluginTemplate.steps.map { "  " + $0 }.joined(separator: "\n"))
     }
 
-    /// An installed command has the kit in its `share` folder. One that was only built lies in the checkout.
+    /// Finds the sources of DataprismKit. An installed command has them in its `share` folder. A command that was only
+    /// built lies within the checkout.
     private func location() throws(ConfigurationFailure) -> PluginTemplate.Kit {
         if let kit { return .repository(kit) }
         var folder: URL = URL(fileURLWithPath: "/proc/self/exe").resolvingSymlinksInPath()

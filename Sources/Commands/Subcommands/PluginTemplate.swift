@@ -1,4 +1,5 @@
-/// The files of a new plug-in. docs/plugins.md shows the same processor.
+/// The contents of the files that `dataprism new plugin` writes: a Swift package with an example processor, its tests
+/// and a pipeline. docs/plugins.md shows the same processor.
 struct PluginTemplate {
     /// Where the package gets `DataprismKit`.
     enum Kit {
@@ -21,7 +22,7 @@ struct PluginTemplate {
         else {
             throw ConfigurationFailure("name: \"\(name)\"; begin with a letter, and use only letters, digits, - and _")
         }
-        // With the suffix, it is never the name of one of Swift's modules, or of a type in the package.
+        // With the suffix, the module's name never equals that of one of Swift's modules, or of a type in the package.
         let words: [Substring] = name.split { $0 == "-" || $0 == "_" }.filter { $0.lowercased() != "plugin" }
         module = words.map { $0.prefix(1).uppercased() + $0.dropFirst() }.joined().drop { $0.isNumber } + "Logic"
         (self.name, self.kit) = (name, kit)

@@ -1,6 +1,7 @@
 internal import ArgumentParser
 
-/// `dataprism token`. Each of its commands is one statement.
+/// `dataprism token`, which creates, lists and revokes the tokens with which programs log in. Each subcommand sends one
+/// SQL statement.
 struct TokenCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "token", abstract: "Creates, lists and revokes the tokens with which programs log in.",

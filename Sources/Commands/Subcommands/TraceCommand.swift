@@ -1,6 +1,7 @@
 internal import ArgumentParser
 
-/// `dataprism trace`. It shows the rows of one `TRACE`.
+/// `dataprism trace`, which shows why a row is in a view or is missing from it. It sends one `TRACE` statement, and
+/// prints the answer's rows in groups.
 struct TraceCommand: AsyncParsableCommand {
     static let configuration: CommandConfiguration = CommandConfiguration(
         commandName: "trace", abstract: "Shows why a row is in a view, or why it is missing.",

@@ -1,10 +1,13 @@
 internal import CCrypto
 
+// Swift wrappers around libcrypto's private keys and X.509 certificates. `dataprism init` makes keys and certificates
+// with them, and a node reads the user's name from a client's certificate.
+
 /// A private key of libcrypto.
 package final class PrivateKey {
     fileprivate let pointer: OpaquePointer
 
-    /// A new one on the curve P-256, which all clients know.
+    /// Makes a new key on the curve P-256, which all clients know.
     init() throws(CommandFailure) {
         let context: OpaquePointer? = EVP_PKEY_CTX_new_from_name(nil, "EC", nil)
         defer { EVP_PKEY_CTX_free(context) }
@@ -15,7 +18,7 @@ package final class PrivateKey {
         pointer = made
     }
 
-    /// nil if there is none, or if it has a passphrase.
+    /// Reads a PEM key. Returns nil if the bytes hold no key, or if the key has a passphrase.
     init?(pem: [UInt8]) {
         guard let read: OpaquePointer = reading(pem, { PEM_read_bio_PrivateKey($0, nil, { _, _, _, _ in 0 }, nil) })
         else { return nil }
@@ -110,7 +113,8 @@ package final class Certificate {
 
     func belongs(to key: PrivateKey) -> Bool { X509_check_private_key(pointer, key.pointer) == 1 }
 
-    /// Its hash for binding a log-in to a connection (RFC 5929). nil if its signature names no hash.
+    /// The certificate's hash for binding a log-in to a connection (RFC 5929). It is nil if the certificate's signature
+    /// names no hash.
     package var bindingHash: [UInt8]? {
         var id: Int32 = NID_undef
         guard OBJ_find_sigid_algs(X509_get_signature_nid(pointer), &id, nil) == 1, id != NID_undef else { return nil }
@@ -132,7 +136,8 @@ package final class Certificate {
     }
 }
 
-/// What `read` makes of the bytes. libcrypto keeps its errors for each thread, so they are cleared.
+/// Passes the bytes to one of libcrypto's readers. libcrypto keeps its errors for each thread, so they are cleared
+/// afterwards.
 private func reading(_ bytes: [UInt8], _ read: (OpaquePointer) -> OpaquePointer?) -> OpaquePointer? {
     bytes.withUnsafeBytes { bytes in
         defer { ERR_clear_error() }

@@ -5,7 +5,8 @@ internal import Foundation
 /// The folder in which `dataprism init` keeps certificates, keys and secrets. The command creates the files that are
 /// missing there, and replaces nothing but certificates and copies.
 ///
-/// Nodes have an authority of their own. They accept each other by any certificate from it, so no client may have one.
+/// The certificates between nodes have their own authority. Nodes accept each other by any certificate from that
+/// authority, so no client may have one.
 struct KeyFolder {
     struct Settings {
         var values: [(key: String, value: String)]
@@ -18,7 +19,7 @@ struct KeyFolder {
 
     static let settingsName: String = "dataprism.yaml"
     static let authorityDays: Int = 3650
-    /// What every host gets a copy of.
+    /// The files of which every host gets a copy.
     private static let shared: [String] = ["ca.pem", "cluster-ca.pem", "cluster.secret", "admin.token"]
 
     let path: String
@@ -50,7 +51,7 @@ struct KeyFolder {
         return try FileManager.default.contentsOfDirectory(atPath: folder)
     }
 
-    /// - Returns: whether the host has got its settings now.
+    /// Writes a host's certificates and copies. Returns whether the host's settings file is new.
     func add(host: String, aliases: [String], settings: Settings) throws -> Bool {
         let folder: String = path(of: host)
         let name: String = String(host.prefix(Certificate.nameMax))
@@ -91,14 +92,15 @@ struct KeyFolder {
         return all
     }
 
-    /// - Returns: the path of its files, without their endings.
+    /// Writes a client's certificate and key. Returns their path without the file endings.
     func add(client user: String) throws -> String {
         let name: String = "\(path)/clients/\(user)"
         try issue(name, user, .client, by: ofClients)
         return name
     }
 
-    /// The key stays, so that a node that runs never finds a certificate beside another's key.
+    /// Writes a new certificate. An existing key stays, so that a running node never finds a certificate beside a key
+    /// that does not belong to it.
     private func issue(_ file: String, _ name: String, _ use: Certificate.Use, by authority: Authority) throws {
         let made: Certificate = try Certificate(
             name: name, use: use, key: Self.key(file), days: days, issuer: authority)
@@ -129,7 +131,7 @@ struct KeyFolder {
         return key
     }
 
-    /// What a file holds. If it is missing, it is made first.
+    /// Returns a file's contents. A missing file is first created with the result of `make`.
     private static func keep(_ path: String, _ make: () throws -> [UInt8]) throws -> [UInt8] {
         if !FileManager.default.fileExists(atPath: path) { try PrivateFile.write(try make(), to: path) }
         return try PrivateFile.read(path, "folder")

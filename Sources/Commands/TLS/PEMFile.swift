@@ -1,7 +1,8 @@
 internal import Foundation
 package import NIOSSL
 
-/// What a file of certificates, or of a key, held when it was read.
+/// The contents of a PEM file with certificates or a key, together with the flag that named the file, so that errors
+/// can say which setting is wrong.
 package struct PEMFile: Sendable, Equatable {
     /// The flag that names the file.
     let option: String
@@ -12,7 +13,7 @@ package struct PEMFile: Sendable, Equatable {
         (self.option, self.path, self.bytes) = (option, path, bytes)
     }
 
-    /// - Parameter isPrivate: only its owner may be able to read it.
+    /// Reads the file. With `isPrivate`, it is an error if others than its owner can read it.
     package init(_ option: String, _ path: String, isPrivate: Bool = false) throws(ConfigurationFailure) {
         self.init(option, path, bytes: try PrivateFile.read(path, option, isPrivate: isPrivate))
     }
@@ -44,7 +45,8 @@ package struct CertificateValidity: Sendable {
 
     private static let day: Int = 86_400
 
-    /// Of a chain, the node's own certificate counts. Of several authorities, the one that lasts longest does.
+    /// Reads the validity. Of a chain, the first certificate counts. Of several authorities, the one that lasts longest
+    /// counts.
     package init(_ file: PEMFile, isAuthority: Bool) throws(ConfigurationFailure) {
         let all: [NIOSSLCertificate] = try file.certificates()
         let now: Int = time(nil)
@@ -58,7 +60,7 @@ package struct CertificateValidity: Sendable {
         Date(timeIntervalSince1970: Double(seconds)).formatted(.iso8601)
     }
 
-    /// Why it is not valid now.
+    /// Returns why the certificate is not valid at `now`, or nil if it is valid.
     package func problem(now: Int) -> String? {
         if valid.contains(now) { return nil }
         return now < valid.lowerBound
@@ -66,7 +68,8 @@ package struct CertificateValidity: Sendable {
             : "\(option): the certificate in \(path) has expired at \(Self.text(valid.upperBound)); renew it"
     }
 
-    /// It begins 30 days before the end. For a certificate that is made to be renewed often, it is its last quarter.
+    /// Returns a warning if the certificate expires soon: within 30 days, or for a short-lived certificate within the
+    /// last quarter of its lifetime.
     package func warning(now: Int) -> String? {
         guard valid.upperBound - now < min(30 * Self.day, (valid.upperBound - valid.lowerBound) / 4) else { return nil }
         return problem(now: now)

@@ -3,7 +3,8 @@ internal import Log
 internal import Foundation
 internal import Glibc
 
-/// Files of secrets, which only their owner may be able to read.
+/// Reads and writes small files that hold secrets, such as tokens and keys, and checks that only their owner can read
+/// them.
 package enum PrivateFile {
     /// The size limit of a file. A file with all authorities that a system trusts takes a fifth of this.
     private static let bytesMax: Int = 1 << 20
@@ -30,7 +31,7 @@ package enum PrivateFile {
 
     /// Writes or replaces a file, whole or not at all. Missing folders are made for the owner alone.
     package static func write(_ bytes: [UInt8], to path: String) throws(CommandFailure) {
-        // A folder that cannot be made shows below.
+        // If a folder cannot be made, writing the file below reports the error.
         for slash in path.indices where path[slash] == "/" { mkdir(String(path[..<slash]), 0o700) }
         let draft: String = path + "." + Hex.padded(UInt32.random(in: .min ... .max), digits: 8)
         let file = try DurableFile<CommandFailure>(draft, .new(mode: 0o600)) { failure in
@@ -43,7 +44,8 @@ package enum PrivateFile {
 
     private static var reason: String { String(cString: strerror(errno)).lowercased() }
 
-    /// A group may also read files of root, because that is how secrets are mounted for a service.
+    /// Throws if other users can read the file. A file of root may also be readable by a group, because that is how
+    /// secrets are mounted for a service.
     package static func check(_ path: String, _ option: String) throws(ConfigurationFailure) {
         let attributes: [FileAttributeKey: Any]
         do {
