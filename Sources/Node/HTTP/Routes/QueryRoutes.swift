@@ -46,7 +46,7 @@ struct QueryRoutes {
         }
         let subscription = Mutex<Subscription?>(nil)
         let response: Response = try await answer(request, parameters, context, first) { session, answer in
-            // A text with arguments is likely to be sent again, so it runs as a prepared statement.
+            // A text with arguments is likely to be sent again, so its plan is shared between sessions.
             let arguments: [String] = parameters.getAll("arg")
             var results =
                 arguments.isEmpty
