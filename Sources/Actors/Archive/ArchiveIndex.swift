@@ -2,6 +2,9 @@ package import Lake
 package import Log
 internal import Synchronization
 
+// The index of the archive, which keeps a topic's old records as Parquet files. Readers use the index to find the file
+// with an offset that the log no longer has. A segment is one file's range of offsets in one partition.
+
 /// The archived segments of one topic, and the description of its Iceberg table.
 package struct ArchivedTopic: Sendable {
     /// Everything about the topic but its segments. This is a stored format.
@@ -10,10 +13,11 @@ package struct ArchivedTopic: Sendable {
         package let folder: String
         /// The topic's name. nil once the topic was dropped, and its files are to be deleted.
         package var topic: String?
-        /// The columns of its Iceberg table, and the highest number that one has ever had.
+        /// The columns of the topic's Iceberg table, and the highest id that a column has ever had.
         package var fields: [LakeField] = []
         package var lastID: Int = 0
-        /// By partition, what was erased while no table read the topic. Kafka may still have these records.
+        /// By partition, the offsets that were erased while no table read the topic. Kafka may still have these
+        /// records.
         package var erased: [Int: [Range<Int64>]]?
 
         package init(folder: String, topic: String) { (self.folder, self.topic) = (folder, topic) }
@@ -25,7 +29,8 @@ package struct ArchivedTopic: Sendable {
     /// The offset of the last change to this topic. It changes whenever anything else here does.
     package var version: Int64 = 0
 
-    /// The segment that has an offset, and those behind it. Empty if none has it.
+    /// Returns the segment that contains `offset` and all later segments. The result is empty if no segment contains
+    /// it.
     package func segments(of partition: Int, from offset: Int64) -> ArraySlice<ArchiveSegment> {
         let all: [ArchiveSegment] = segments[partition] ?? []
         var (low, high): (Int, Int) = (0, all.count)
@@ -45,12 +50,12 @@ package struct ArchivedTopic: Sendable {
 ///
 /// Any node may call ``read()`` to catch up. Only one writer appends at a time: ``openWriter()`` fences the others.
 package final class ArchiveIndex: Sendable {
-    /// A record of that topic. This is a stored format.
+    /// A record of the index's topic. This is a stored format.
     package enum Change: Sendable, Codable {
         /// Discards all earlier changes. The rest of the same append restates the index in fewer records.
         case restart
         case head(ArchivedTopic.Head)
-        /// Consecutive segments of a partition. They take the place of those that they overlap.
+        /// Consecutive segments of a partition, which replace the existing segments that they overlap.
         case put(folder: String, stretches: [ArchiveSegment])
         case expire(folder: String, partition: Int, below: Int64)
         case forget(folder: String)
@@ -103,7 +108,7 @@ package final class ArchiveIndex: Sendable {
     /// The index as of the last ``read()``.
     package var state: State { known.withLock { $0 } }
 
-    /// Reads all that any process has appended.
+    /// Reads all changes that any process has appended, and returns the index.
     @discardableResult
     package func read() async throws(LogError) -> State {
         if state.next == 0, try await !log.topics().contains(where: { $0.name == Self.partition.topic }) {
@@ -111,7 +116,7 @@ package final class ArchiveIndex: Sendable {
         }
         try await log.confirmEnd(of: Self.partition)
         do throws(LogError) { try await readOn() } catch  where error.code == .offsetOutOfRange {
-            // A restart has come meanwhile.
+            // The index was compacted meanwhile, which has deleted the offset that was being read.
             try await readOn()
         }
         return state

@@ -1,15 +1,17 @@
 internal import Dataflow
 internal import Synchronization
 
+// Finds out, before a source or a sink is created, whether it names a forbidden file, or a target whose data it could
+// overwrite. The statement is then refused, instead of creating a connector that could never run.
+
 /// The connector that knows which files statements may use.
 package protocol FileGuard: ConnectorKind {
     /// Why no statement may use a file or a folder, whether or not it exists. nil if it may be used.
     func refusal(ofPath path: String, isSecret: Bool) -> String?
 }
 
-/// Finds out, before a source or sink is created, whether something would keep it from ever running.
 extension ConnectorRegistry {
-    /// How long a statement waits for the target of a new sink. The sink itself looks again before it writes.
+    /// How long a statement waits for the target of a new sink. The sink checks the target again before it writes.
     private static let targetTimeout: Duration = .seconds(3)
 
     /// Why the options of a source or a sink name a file that no statement may use. nil if they name none.
@@ -47,8 +49,7 @@ extension ConnectorRegistry {
     /// Why a new sink may not write to a target that another sink has too, even if the target is still empty. nil if it
     /// may.
     ///
-    /// - Parameter sinks: those of the catalog, with those that come with the new one. A name is nil if the client may
-    ///   not see it.
+    /// - Parameter sinks: the catalog's sinks, and those being created. A name that the client may not see is nil.
     package func refusedSharing(by sink: SinkDefinition, among sinks: [(name: String?, sink: SinkDefinition)]) async
         -> String?
     {
@@ -64,7 +65,7 @@ extension ConnectorRegistry {
             }
             guard replaces else { return nil }
         } catch {
-            // A target that does not say may replace rows.
+            // A target that does not answer is assumed to replace rows.
         }
         return
             "\(other.name.map { "sink \"\($0)\"" } ?? "another sink") has the same target, and the two could overwrite or delete "

@@ -2,11 +2,14 @@ package import Dataflow
 package import Log
 package import Reading
 
+// Turns an origin into words for users. An origin is the internal id of one ordered input of a table, such as a file or
+// a Kafka partition. Messages need its name to say which input holds a watermark back.
+
 /// A connector that can tell users which of its files or partitions an origin is.
 package protocol OriginNamingConnector: ConnectorKind {
-    /// Words such as `the file "a.log"`. nil if the origin is not known.
+    /// Describes an origin in words such as `the file "a.log"`. Returns nil if the origin is not known.
     ///
-    /// - Parameter positions: those of the source's tasks.
+    /// - Parameter positions: the positions of the source's tasks.
     func name(of origin: Origin, in table: TableSchema, positions: [WholePosition]) -> String?
 
     /// Describes a partition of an external table for users.

@@ -2,6 +2,9 @@ package import Dataflow
 package import Log
 package import Reading
 
+// Converts messages in a table's input format into the records that the log stores. Some formats must first fetch
+// something, such as the schema that a message names.
+
 extension RecordSet.Lengths {
     /// The lengths of the record that a reader has just added to a builder, where it takes `bytes` bytes.
     package init(_ outcome: RecordBuilder.Outcome, bytes: Int) {
@@ -51,7 +54,8 @@ extension RecordSet {
 }
 
 extension RecordSet.Lengths {
-    /// Reads one message into the builder. One that is too large becomes its refusal, because the log may not take it.
+    /// Reads one message into the builder. A message that is too large is replaced by a record of its refusal, because
+    /// the log might not accept it.
     package init(
         reading value: UnsafeRawBufferPointer?, key: UnsafeRawBufferPointer?, with reader: any RecordReader,
         into builder: inout RecordBuilder

@@ -1,6 +1,10 @@
 package import Dataflow
 internal import Synchronization
 
+// The exchange between workers: rows travel to the worker that owns their key, on this node or on another. A barrier is
+// a message which says that all rows of a stage have been sent, and a member is a node that has workers.
+// `ExchangeFabric` routes both kinds of message, and applies back pressure.
+
 /// The connection to the workers of other nodes.
 ///
 /// What one node sends to another arrives in order and once. If that fails, the link is broken, and with it the
@@ -18,9 +22,9 @@ package protocol ExchangeLink: AnyObject, Sendable {
 
 /// Carries rows and barriers between workers, and slows a sender down when its receivers fall behind.
 ///
-/// The exchange edges of one node's workers. Each worker has a mailbox, and a link leads to workers of other nodes.
-/// Each local sender has an account for each local receiver, with the bytes that were sent but not yet processed. It
-/// also has one for each other node, with the bytes that the link holds.
+/// Each worker of this node has a mailbox, and a link leads to the workers of other nodes. Each local sender has an
+/// account for each local receiver, with the bytes that were sent but not yet processed. It also has an account for
+/// each other node, with the bytes that the link holds.
 ///
 /// A sender never waits while it sends. If an account exceeds the limit, the sender stops reading sources
 /// (``isCongested(from:)``) but still receives. It is woken when the account falls below half the limit. The limit is
@@ -153,7 +157,7 @@ package final class ExchangeFabric: Sendable {
         accounts[sender - local.lowerBound].contains { $0.bytes.load(ordering: .relaxed) > edgeBytesMax }
     }
 
-    /// The receiver, a worker of this node, has processed `bytes` from `sender`.
+    /// Notes that the receiver, a worker of this node, has processed `bytes` from `sender`.
     package func processed(_ bytes: Int, from sender: Int, to receiver: Int) {
         guard bytes > 0 else { return }
         if local.contains(sender) {

@@ -2,6 +2,9 @@ package import Dataflow
 package import Log
 internal import Synchronization
 
+// A worker's inbox. A worker runs on its own thread, so other threads hand it steps, rows and the results of reads
+// through this queue.
+
 /// Messages to a worker actor from outside its thread.
 package enum WorkerMessage: Sendable {
     /// A step of a dataflow begins.

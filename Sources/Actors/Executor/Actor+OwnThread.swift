@@ -1,3 +1,5 @@
+// A cheaper form of `assumeIsolated`, for calls between actors that share a worker's thread.
+
 extension Actor {
     /// Works like `assumeIsolated`, but allocates no closure as long as `body` captures nothing. It is for code that
     /// runs in every epoch.

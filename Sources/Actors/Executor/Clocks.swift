@@ -1,5 +1,7 @@
 internal import Glibc
 
+// Cheap clocks in plain nanoseconds, for measuring elapsed time and CPU time on the workers' hot paths.
+
 /// The system's monotonic clock.
 package enum MonotonicClock {
     /// Nanoseconds since some point in the past.

@@ -23,9 +23,9 @@ package final class WorkerExecutor: SerialExecutor, @unchecked Sendable {
     private let condition: UnsafeMutablePointer<pthread_cond_t>
     private var jobs: [UnownedJob] = []
     private var isWoken = false
-    /// Whether the thread waits for work. It cannot go on without the mutex.
+    /// Whether the thread is waiting for work. The thread cannot resume while another thread holds the mutex.
     private var isAsleep: Bool = false
-    /// The thread that runs the stepper while this one sleeps: see ``SharedThread``.
+    /// The executor whose thread runs this executor's stepper while this thread sleeps: see ``SharedThread``.
     private var host: WorkerExecutor?
     /// Whether the host is running the stepper now.
     private var isOnHost: Bool = false
@@ -79,8 +79,8 @@ package final class WorkerExecutor: SerialExecutor, @unchecked Sendable {
         }
     }
 
-    /// The CPU time of its thread while that has work. If it stays the same, something holds the thread. nil without
-    /// work.
+    /// The CPU time of the executor's thread, or nil if the thread has no work. If the value stays the same, the thread
+    /// is blocked.
     var cpuTimeAtWork: Int64? {
         // A thread that hangs may have the mutex.
         if pthread_mutex_trylock(mutex) == 0 {
@@ -120,7 +120,8 @@ package final class WorkerExecutor: SerialExecutor, @unchecked Sendable {
         pthread_mutex_unlock(mutex)
     }
 
-    /// The host calls this. It runs a slice if one is due and the own thread sleeps. Returns whether another is due.
+    /// Runs a slice on the host's thread, if one is due and this executor's thread sleeps. Returns whether another is
+    /// due.
     func stepOnHost() -> Bool {
         pthread_mutex_lock(mutex)
         defer { pthread_mutex_unlock(mutex) }
@@ -139,7 +140,7 @@ package final class WorkerExecutor: SerialExecutor, @unchecked Sendable {
         return isWoken
     }
 
-    /// Counts the work in ``busyNanoseconds``, and returns how many it took.
+    /// Runs `work`, adds its time to ``busyNanoseconds``, and returns that time in nanoseconds.
     @discardableResult
     private func timed(_ work: () -> Void) -> Int64 {
         let start = MonotonicClock.nanoseconds

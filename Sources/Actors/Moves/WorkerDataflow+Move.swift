@@ -1,6 +1,9 @@
 internal import Dataflow
 internal import Log
 
+// A worker's side of moving state to other workers between two epochs, as when a node joins or is drained. State moves
+// by vnode (a fixed share of all keys), and its rows travel through the ordinary exchange, so no snapshot is needed.
+
 /// A dataflow's progress in moving the state of vnodes between workers. See ``MoveOrder``.
 struct DataflowMove {
     enum Phase {
@@ -96,7 +99,7 @@ extension WorkerDataflow {
         }
     }
 
-    /// The changes of sinks stay where they are, because a sink may take them at any time.
+    /// Returns the state tables that may move. The changes of sinks stay, because a sink may take them at any time.
     private func movingTables(in epoch: Epoch) -> [(node: OperatorID?, tables: [StateTable])] {
         rowTables(changingIn: epoch).map { (nil, [$0]) } + worker.movingOperators.map { ($0.id, $0.tables) }
     }

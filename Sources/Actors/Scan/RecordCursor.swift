@@ -3,6 +3,9 @@ internal import Lake
 package import Log
 package import Reading
 
+// Lets a query read a table without a key straight from the log. No worker stores the rows of such a table, so
+// `TableLog` says where its records are, and a `RecordCursor` decodes one range of them.
+
 /// Tells one query where to read the records of a table without a key. Such a table stores no rows, so queries decode
 /// them from its topic.
 package struct TableLog: Sendable {
@@ -146,7 +149,8 @@ final class RecordCursor {
     /// The dead letters that no amendment has closed.
     func open(_ letters: Delta) -> Delta { decoder?.amendments?.counting(letters, at: 1) ?? letters }
 
-    /// The rows of the next records. nil if these give none.
+    /// Decodes the next records, and returns their rows. Returns nil if this call yields none, which need not be the
+    /// end.
     func next() async throws(QueryError) -> Delta? {
         guard !Task.isCancelled else { throw .cancelled }
         let most: Int = Int(min(Int64(Delta.rowsMax), part.offsets.upperBound - position))

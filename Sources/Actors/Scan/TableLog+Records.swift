@@ -1,11 +1,14 @@
 package import Dataflow
 
+// Reads the rows of single records by their offsets, as a correction of these records needs them. Offsets that lie
+// close together are read in one pass.
+
 extension TableLog {
     /// Ranges with fewer records than this between them are read in one pass.
     private static let gapMin: Int64 = 4096
 
-    /// Passes on the rows of these records, with ``TableSchema/sourceColumns``. The schema must admit them. Records
-    /// that cannot be decoded give none.
+    /// Calls `body` with the rows of the `wanted` records, in the ``TableSchema/sourceColumns``. The schema must admit
+    /// these records. A record that cannot be decoded gives no row.
     package func forEachRow(at wanted: OffsetSet, _ body: (Delta) throws(QueryError) -> Void) async throws(QueryError) {
         for (partition, ranges) in wanted.ranges.sorted(by: { $0.key < $1.key }) {
             var spans: [Range<Int64>] = []

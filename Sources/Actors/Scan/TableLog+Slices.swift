@@ -2,6 +2,9 @@ package import Dataflow
 internal import Glibc
 internal import Reading
 
+// Reads a table's whole log, but keeps only the rows that a filter selects, together with the dead letters and the
+// watermarks. A trace uses such a slice to follow a few rows through the operators without the memory for all.
+
 /// Some records of one partition, as a source would give them to its operators.
 package struct PartitionSlice: Sendable {
     package let partition: Int

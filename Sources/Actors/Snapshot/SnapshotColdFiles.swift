@@ -1,10 +1,14 @@
 internal import Dataflow
 internal import Glibc
 
+// Saves and restores the part of a snapshot that workers have spilled to disk. Its files are linked or uploaded once,
+// and then shared, so that a snapshot need not write this state again.
+
 /// Cold state is the state that workers have spilled to disk. Its files are shared between the workers and any number
 /// of snapshots. A worker's newest snapshot file names those that the snapshot needs.
 extension SnapshotFile {
-    /// What is read of a snapshot: all, only what was in memory, or only what was on disk.
+    /// The part of a snapshot to read: all state, only the state that was in memory, or only the state that was on
+    /// disk.
     enum Share { case all, hot, cold }
 
     static let coldEnding: String = ".cold" + SnapshotStore.ending

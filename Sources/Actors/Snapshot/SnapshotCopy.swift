@@ -6,10 +6,11 @@ extension SnapshotStore {
     /// The bucket's address or the folder, for messages.
     package nonisolated var address: String { bucket?.address ?? folder }
 
-    /// Copies a file of a snapshot, and checks all of it on the way. A node may delete it meanwhile.
+    /// Copies a file of a snapshot from `source`, and verifies all of it on the way. A node may delete the file
+    /// meanwhile.
     ///
-    /// - Returns: its size, or why the source cannot give it.
-    /// - Throws: if this store cannot take it.
+    /// - Returns: the file's size, or the reason why the source cannot provide the file.
+    /// - Throws: if this store cannot store the file.
     package func copy(_ name: String, from source: SnapshotStore) async throws(SnapshotError) -> Result<
         Int, SnapshotError
     > {

@@ -1,6 +1,10 @@
 package import Dataflow
 package import Log
 
+// The messages about snapshots between the driver and the workers: the order to write one, the report of a written
+// file, and the description of the snapshot to restore. They cross the wire, so their fields must stay readable for the
+// previous release.
+
 /// Tells all workers to begin a snapshot of their state at the end of a step.
 package struct SnapshotOrder: Hashable, Sendable, Codable {
     /// Whether the snapshot is a full one, which builds on no earlier files.
@@ -24,14 +28,16 @@ package struct SnapshotPart: Hashable, Sendable, Codable {
     package var bytes: Int
     /// About how many of the bytes are new state, and replace nothing in earlier files.
     package var grown: Int?
-    /// The files of cold state that it names, and the bytes of those that are new. nil for none.
+    /// The files of spilled state that this file refers to, and the bytes of the new ones among them. Nil if there are
+    /// none.
     package var cold: [String]?
     package var coldBytes: Int?
 
     package init(worker: Int, file: String, bytes: Int) { (self.worker, self.file, self.bytes) = (worker, file, bytes) }
 }
 
-/// Upsert tables that begin with their rows of a snapshot in a dataflow, because their first records were deleted.
+/// The upsert tables of a dataflow that must start from their rows in a snapshot, because their first records were
+/// deleted.
 package struct SnapshotRows: Hashable, Sendable, Codable {
     package var epoch: Epoch
     package var tables: Set<RelationID>
@@ -67,9 +73,10 @@ package struct SnapshotSource: Hashable, Sendable, Codable {
     package var cuts: [RelationID: [Epoch]]
     /// Set if only some upsert tables are restored. nil if all state is.
     package var only: SnapshotRows?
-    /// The nodes that were spread when it was written (``StateMove``), in order. nil for none.
+    /// The operators whose rows were placed by their contents (``StateMove``) when the snapshot was written, in order.
+    /// Nil if there are none.
     package var spread: [OperatorID]?
-    /// The dataflow that takes everything, if that is not the main dataflow.
+    /// The dataflow into which the state is restored, or nil for the main dataflow.
     package var dataflow: DataflowID?
     /// Whether more nodes are spread now, although all vnodes may have their former owners. nil if not.
     package var isSpreadFurther: Bool?
@@ -108,7 +115,7 @@ package struct SnapshotSource: Hashable, Sendable, Codable {
         return whole
     }
 
-    /// Tells the snapshot from all others: the newest file of its first worker.
+    /// A name that identifies the snapshot: the newest file of its first worker.
     var name: String { files.first?.first ?? "" }
 
     package init(

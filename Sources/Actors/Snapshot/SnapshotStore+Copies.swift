@@ -3,6 +3,8 @@ internal import Glibc
 package import Log
 internal import Synchronization
 
+// Keeps local copies of snapshot files that are in a bucket, so that a recovery need not wait for their download.
+
 /// A node keeps parts of the newest snapshot on its own disk: those that it has written, and those of the vnodes that
 /// it would get if another node failed.
 extension SnapshotStore {
@@ -72,7 +74,7 @@ extension SnapshotStore {
             let blocks: [SnapshotFile.Block] = try SnapshotFile(copy, path: copy.address).blocks
             return blocks.filter { $0.vnodes.contains { $0 < vnodes.count && vnodes[$0] } }.map(\.bytes)
         }
-        // Reading the index blocks the thread, so it runs on a dedicated one.
+        // Reading the index blocks, so it runs on a dedicated thread.
         let found: Result<[Range<Int>], SnapshotError> = await Task(executorPreference: DedicatedThread()) {
             Result { () throws(SnapshotError) in
                 try ColdDownload.open(copy, on: nil, fillsAll: false).bytes(ofVNodes: vnodes)

@@ -2,6 +2,9 @@ package import Lake
 package import Log
 internal import Synchronization
 
+// Reads records from the log and from external topics on behalf of the workers. A worker's thread must never block, so
+// the worker posts a request, and later finds the result in its mailbox.
+
 /// The result of a read that a source reader requested.
 package enum FetchResult: Sendable {
     case batches([RecordBatch])
@@ -161,7 +164,7 @@ package final class ReadService: Sendable {
         guard let reader: any TopicReader = state.withLock({ $0.readers[name] }) else { return closed }
         let outcome: Try = await read(request, with: reader)
         guard state.withLock({ $0.readers[name] == nil }) else { return outcome }
-        // The read may have connected again.
+        // The topic was closed during the read. The read may have reconnected, so the reader is closed again.
         await reader.close()
         return closed
     }

@@ -2,6 +2,8 @@ package import Dataflow
 package import Log
 package import Reading
 
+// Shortcuts for decoding a set of records that is already in memory, outside a worker's reading of a partition.
+
 extension SourceDecoder {
     /// Makes a decoder for database rows, given as JSON objects with these fields. They may be as large as a captured
     /// row.

@@ -1,6 +1,9 @@
 internal import Dataflow
 internal import Log
 
+// The interface through which a worker gets the rows of one partition. It hides whether the records are stored in a log
+// or computed by a generator.
+
 /// A table that reads a partition: its operator in the dataflow's graph, and where its dead letters go.
 struct SourceTable {
     var schema: TableSchema

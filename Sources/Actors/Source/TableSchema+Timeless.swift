@@ -1,7 +1,10 @@
 package import Dataflow
 
+// Variants of a table's schema that refuse no record as late. They are for decoding records apart from their partition,
+// where the watermark that decides lateness is not known.
+
 extension TableSchema {
-    /// The same table without an event time, and without the rules by which it has judged times so far.
+    /// The same table without an event time, and without its rules for event times.
     package var timeless: TableSchema {
         var table: TableSchema = self
         table.eventTime = nil

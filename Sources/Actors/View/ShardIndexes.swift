@@ -1,10 +1,14 @@
 package import Dataflow
 internal import Log
 
+// Builds and uses the in-memory indexes of a shard (one worker's rows of a view), so that a query with a condition or
+// an order need not scan all rows.
+
 /// A shard's indexes. The shard builds an index a little at a time, when it learns of the index or when a query needs
 /// it. Snapshots do not contain indexes.
 extension ViewShard {
-    /// Drops all other indexes, and builds these. `whenReleased` is called if they lose their room in memory.
+    /// Builds these indexes, and drops all others. `whenReleased` is called if the indexes are freed for lack of
+    /// memory.
     package func keep(indexes orders: [[SortKey]], whenReleased: @escaping @Sendable () -> Void) async {
         if orders != indexing.orders {
             indexing = Indexing(
@@ -95,8 +99,8 @@ extension ViewShard {
     /// A query waits for an index that lacks at most this many slots. Otherwise it is quicker to scan all rows.
     private static let awaitedSlots: Int = 1 << 17
 
-    /// The rows that an index names: see ``IndexScan/slots(of:for:first:most:)`` and
-    /// ``ShardRows/rows(asOf:indexed:needed:)``. nil if the query must read all rows.
+    /// Returns the rows that an index finds, or nil if the query must read all rows. See
+    /// ``IndexScan/slots(of:for:first:most:)`` and ``ShardRows/rows(asOf:indexed:needed:)``.
     func rows(
         asOf epoch: Epoch, _ scan: IndexScan, for access: RowAccess, first count: Int, needed: Set<Int>?
     ) async -> (found: [Delta], others: [Delta], isAll: Bool)? {

@@ -3,6 +3,10 @@ internal import Glibc
 package import Log
 internal import Synchronization
 
+// Runs a fragment of a query, such as a filter or a partial aggregate, over a shard (one worker's rows of a view). The
+// shard shares its thread with the worker, so the scan goes in small parts, and a slow scan moves to its own thread. A
+// slot is the position of a row in the shard's store.
+
 extension ViewShard {
     /// How many slots are read before the worker checks for other work. Their columns fit into the CPU's cache.
     private static let slotsPerPart: Int32 = 1 << 13
@@ -37,7 +41,7 @@ extension ViewShard {
                 timeSlices = 0
             } isOver: { [executor] in
                 let spent = MonotonicClock.nanoseconds - began
-                // Some functions ask so rarely that a few time slices would take seconds.
+                // Some functions check for cancellation so rarely that a few time slices would take seconds.
                 if spent >= 50 * Self.timeSliceLength { return true }
                 if spent >= Self.timeSliceLength {
                     executor.yieldTimeSlice()

@@ -1,5 +1,8 @@
 internal import Dataflow
 
+// Removes dead letters (refused records) from the shard that keeps them, when their records are deleted or a user
+// dismisses them.
+
 /// A shard that holds the dead letters of a table. The first two columns of a dead letter are the partition and the
 /// offset of its record.
 extension ViewShard {

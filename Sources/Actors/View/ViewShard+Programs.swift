@@ -1,14 +1,17 @@
 package import Dataflow
 package import Log
 
-/// The reads of a ``QueryProgram``. Each takes little time, so none needs a pin or a pause.
+// The reads of a `QueryProgram`, the fast path for small queries. A read runs on the caller's thread if the worker is
+// idle, which saves a change of threads. Each read is short, so it neither pins its epoch nor pauses.
+
 extension ViewShard {
     /// Reads on the caller's thread. nil if the worker is busy.
     package nonisolated func readAtOnce(_ read: ShardRead, asOf epoch: Epoch) -> ShardRead.ReadOutcome? {
         executor.whileAsleep { assumeIsolated { $0.outcome(of: read, asOf: epoch) } }
     }
 
-    /// Waits for the worker only if it is busy, or has an index to build. nil if the read is declined.
+    /// Performs a read, and waits for the worker only if it is busy or must build an index. Returns nil if the read is
+    /// declined.
     package nonisolated func read(_ read: ShardRead, asOf epoch: Epoch) async -> ShardRead.FoundRows? {
         switch readAtOnce(read, asOf: epoch) {
         case .found(let finding): finding

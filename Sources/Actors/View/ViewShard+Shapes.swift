@@ -26,7 +26,7 @@ extension ViewShard {
         return shard
     }
 
-    /// Whether the sink's next node has other columns than this shard.
+    /// Whether the sink's new operator has other columns than this shard.
     func isReshaped(by sink: OperatorKind.Sink) -> Bool {
         sink.shapes?.last.map { formers[$0.lastInput] == nil } == true
     }
@@ -35,8 +35,8 @@ extension ViewShard {
         for shard in formers.values { shard.assumeIsolated(body) }
     }
 
-    /// What `read` gives of this shard and the former ones. If there are any, each row gets one more column: the
-    /// ``SinkShape/lastInput`` of its columns, or `Int64.max` for the present ones.
+    /// Returns the results of `read` for this shard and its former shards. If there are former shards, each row gets
+    /// one more column: the ``SinkShape/lastInput`` of its columns, or `Int64.max` for the current columns.
     func withFormers(_ read: (isolated ViewShard) -> [Delta]?) -> [Delta]? {
         guard !formers.isEmpty else { return read(self) }
         var all: [Delta] = []

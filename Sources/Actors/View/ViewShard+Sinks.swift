@@ -28,10 +28,11 @@ extension ViewShard {
             })
     }
 
-    /// What the sink has taken last, what is older than all versions, and each later epoch.
+    /// The shard's changes in parts: the batch that the sink took last, the changes that are older than all kept
+    /// epochs, and the changes of each later epoch.
     ///
-    /// A batch may begin and end between any two of these, on one worker sooner than on another. Rows of a replay are
-    /// newer than what was taken, whatever their numbers are.
+    /// A batch may begin or end between any two parts, and sooner on one worker than on another. The rows of a replay
+    /// are newer than the taken batch, whatever their epochs are.
     private var changes: [(epoch: Epoch, changes: [Delta])] {
         var (parts, first): ([(epoch: Epoch, changes: [Delta])], Epoch) = ([], .min)
         if let taken {
@@ -79,7 +80,7 @@ extension ViewShard {
         forEachFormer { $0.forgetVersions() }
     }
 
-    /// The net change after one epoch, up to another. nil if the latter was forgotten.
+    /// Returns the net change after `epoch` and up to `end`, or nil if the shard has forgotten `end`.
     ///
     /// It is kept until later changes are requested. So after a failure, the same changes can be requested again, or
     /// more.
@@ -100,7 +101,7 @@ extension ViewShard {
         return taken?.table.backlog(asOf: end.rawValue)
     }
 
-    /// The net change that was not taken, up to an epoch. nil if that was forgotten.
+    /// Returns the net change up to `end` that the sink has not taken, or nil if the shard has forgotten `end`.
     package func untaken(upTo end: Epoch) -> [Delta]? {
         withFormers { end >= $0.forgotten ? $0.table.backlog(asOf: end.rawValue) : nil }
     }

@@ -41,7 +41,8 @@ extension ViewShard {
         lender?.assumeIsolated { $0.distinctSize } ?? (table.distinctCount, table.byteCount)
     }
 
-    /// What waits in a shard of dead letters or of a sink. Changes count whether they add or remove a row.
+    /// The size of a shard of dead letters, or of a sink's unwritten changes. Additions and removals both count as
+    /// rows.
     private var backlogSize: Size {
         var size: Size = Size()
         forEachFormer { size += $0.backlogSize }

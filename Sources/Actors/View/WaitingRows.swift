@@ -1,6 +1,8 @@
 package import Dataflow
 
-/// A row that waits for the answer of a recorded function is kept among the row errors, but it is no dead letter.
+// Tells rows that wait for a recorded function (a call of a model or a service) from rows that have failed. Both are
+// kept among a view's row errors, but only failed rows may be counted and shown as dead letters.
+
 extension Delta {
     /// Filters row errors: returns those that wait for an answer if `waiting` is set, and otherwise the others.
     package func rowErrors(waiting: Bool) -> Delta {

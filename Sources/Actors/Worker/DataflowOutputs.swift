@@ -1,5 +1,8 @@
 internal import Dataflow
 
+// Connects the ends of a worker's operator graph to storage. Each view, sink and set of dead letters gets a shard,
+// which keeps this worker's part of its rows.
+
 /// Drops all rows.
 final class DiscardOutput: RowOutput {
     func consume(_ delta: Delta) {}

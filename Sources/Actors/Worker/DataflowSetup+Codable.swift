@@ -1,5 +1,8 @@
 internal import Dataflow
 
+// The wire format of a `DataflowSetup`, which tells workers which operators and sources to install. It is written by
+// hand, so that the Swift type can change while the messages between nodes stay the same.
+
 /// On the wire, a setup is flat: each value that any ``DataflowSetup/Kind`` carries has its own optional field.
 extension DataflowSetup: Codable {
     private struct Message: Codable {

@@ -2,6 +2,9 @@ package import Dataflow
 package import Log
 package import Reading
 
+// The messages between the driver and the workers for one step, in which the workers process a batch of records. The
+// driver sends a `StepPlan` that says how far to read, and each worker answers with a `StepReport`.
+
 /// Identifies a dataflow, which is a graph of operators that runs on all workers. The main dataflow runs all active
 /// relations. Each other dataflow replays the sources of relations that are being built, until the main dataflow adopts
 /// them.
@@ -15,7 +18,7 @@ package struct DataflowID: Hashable, Sendable, Codable, Comparable {
     package static func < (first: DataflowID, second: DataflowID) -> Bool { first.rawValue < second.rawValue }
 }
 
-/// What all workers do in one step of a dataflow. It is the same for each.
+/// The instructions for one step of a dataflow. All workers get the same plan.
 ///
 /// A dataflow's steps are numbered from 1 without gaps. Every exchange message carries its step's number, so early
 /// messages can wait. In the main dataflow, a step is an epoch, or a slice of the replay before the first epoch.
@@ -66,8 +69,8 @@ package struct StepPlan: Hashable, Sendable, Codable {
     package var shares: [RoleShare]?
     /// Whether this is the last step of a ``DataflowSetup/Departure``. nil if not.
     package var departs: Bool?
-    /// Whether rows of views are still to be fed in. Until then, watermarks say nothing about what is final. nil if
-    /// not.
+    /// Whether the existing rows of views (``seeds``) must still be fed in. Until then, watermarks do not say which
+    /// results are final.
     package var awaitsSeeds: Bool?
     /// Views and tables whose names go to other versions with this epoch. nil for none.
     package var superseded: Set<RelationID>?
@@ -193,12 +196,12 @@ package struct StepReport: Hashable, Sendable, Codable {
     package var donorsErr: Bool?
     /// How far the import of tables has come. nil without a ``StepPlan/importTime``.
     package var tapped: ImportedCount?
-    /// Those of ``StepPlan/watched`` that have rows or dead letters on this worker. nil for none.
+    /// The expectations in ``StepPlan/watched`` that have rows or dead letters on this worker. nil for none.
     package var violated: Set<RelationID>?
     /// The views that have row errors, and lend their rows to a version whose errors would show other columns. nil for
     /// none.
     package var lendersWithErrors: Set<RelationID>?
-    /// Those of ``StepPlan/watchedLetters`` that have dead letters on this worker. nil for none.
+    /// The relations in ``StepPlan/watchedLetters`` that have dead letters on this worker. nil for none.
     package var holdingLetters: HoldingLetters?
 
     /// For each partition that the step has read, its first record. nil for none.
@@ -289,7 +292,7 @@ package struct SourceReport: Hashable, Sendable, Codable {
         isLoaded == true ? origins?.heldWatermark ?? LoadWatermark.complete : highestEventTime
     }
 
-    /// What decides which of the next records are late.
+    /// The event times that decide which of the next records are late.
     package var times: Origins { origins ?? Origins(highest: highestEventTime) }
 }
 

@@ -3,6 +3,9 @@ internal import Glibc
 internal import Log
 internal import Synchronization
 
+// Records which view was at work when the process was about to be killed, for lack of memory or for hanging. After a
+// restart, a view that keeps killing the node can then be suspended.
+
 /// The part of a dataflow's running step that the ``Watchdog`` and the crash handler may read, from any thread.
 final class WatchedDataflow: Sendable {
     fileprivate struct Step {
@@ -69,7 +72,7 @@ package struct Watchdog {
     package static func run() -> Never {
         var watchdog = Watchdog()
         while true {
-            // A process takes up to a few megabytes in a millisecond.
+            // A process can allocate a few megabytes in a millisecond, so the pause shrinks with the free memory.
             let pause: Int = min(max(watchdog.bytesLeft >> 22, 10), ProcessMemory.isShort ? 100 : 500)
             poll(nil, 0, Int32(pause))
             watchdog.look(after: pause)

@@ -1,12 +1,15 @@
 internal import Dataflow
 
+// Moves the state of operators and views to disk when memory runs short, and restores such state from a snapshot. This
+// lets views grow beyond a node's memory.
+
 /// A dataflow's bookkeeping for spilling state to disk. State on disk is called cold, and state in memory hot.
 struct DataflowDisk {
     /// Where state is spilled to. nil if all state stays in memory.
     var disk: ColdDisk?
     /// Bytes that must leave memory.
     var surplus: Int = 0
-    /// Nodes that will pass on all rows of some cold state in one step.
+    /// The operators that will emit all rows of some cold state in one step, which is called a flood.
     var flooded: Set<OperatorID> = []
     /// The operators that were spilled only because they are downstream of ``flooded``. Small ones are reloaded later.
     var onTrial: [OperatorID] = []
@@ -28,8 +31,8 @@ extension WorkerDataflow {
     /// - Parameter pause: called between the parts of a view's rows.
     func spillSurplus(pause: () -> Void = {}) {
         guard cold.surplus > 0, step > 0, let disk: ColdDisk = cold.disk else { return }
-        // All views would wait while so much is written. So a view that is already slow in this step is rebuilt beside
-        // them instead.
+        // All views would wait during such a long spill. So a view that is already slow in this step is given up, and
+        // is rebuilt in the background instead.
         if id == .main, isRunning, bytes >= Self.longSpillBytes, giveUpSlowSoon() { return cold.surplus = 0 }
         var found: [(bytes: Int, shard: ViewShard?, node: OperatorID?)] = worker.hotOperators.map {
             ($0.bytes, shards.tables[$0.owner], $0.id)
@@ -43,7 +46,8 @@ extension WorkerDataflow {
             (rank($0.shard), $0.bytes) > (rank($1.shard), $1.bytes)
         }
         var (left, hasSpilled): (Int, Bool) = (exchange(&cold.surplus, with: 0), false)
-        // The largest may be done with this step, while others grow on. So if memory is full, all large ones go.
+        // The largest operator may be done with this step, while others keep growing. So if memory is full, all large
+        // operators and views are spilled.
         let urgentMin: Int = isRunning && 2 * left > bytes ? bytes / 16 : .max
         for (bytes, shard, node) in found where left > 0 || bytes >= urgentMin {
             left -= bytes
@@ -71,8 +75,8 @@ extension WorkerDataflow {
         for (_, shard) in [shards.views, shards.tables].joined() { shard.assumeIsolated { $0.rebuildIndexes() } }
     }
 
-    /// Not all operators can go to disk within a step. So they go before one that may bring more rows than memory
-    /// holds.
+    /// Spills operators before a step that may bring more rows than fit into memory, because not all operators can
+    /// spill during a step.
     func spill(before plan: StepPlan) {
         guard let disk: ColdDisk = cold.disk else { return }
         spillSurplus()
@@ -131,7 +135,7 @@ extension WorkerDataflow {
                 throw SnapshotError(odd.path, "has only a part of \(view) on disk")
             }
         }
-        // Rows that are carried into a new version have been read.
+        // Rows that are converted for a new version have already been read, so their files are not taken over.
         let carried: [String] =
             (source.successors ?? [:]).values.filter { $0.rows != nil && $0.columnOrigins == nil }.flatMap(
                 \.operators.keys

@@ -1,7 +1,9 @@
 internal import Dataflow
 internal import Log
 
-/// Gives the operators of a view that changes from now on what the former version has kept. See ``StateConversion``.
+// Converts the saved state of a view's former version for its new operators. A view that is changed "from now on" does
+// not replay old records, so this state is all that it knows of them. See `StateConversion`.
+
 extension WorkerDataflow {
     /// The names of the state tables that a conversion fills, and that are therefore not loaded directly.
     func convertedTables(_ source: SnapshotSource) -> Set<String> {

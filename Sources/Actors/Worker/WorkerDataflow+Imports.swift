@@ -1,11 +1,15 @@
 internal import Dataflow
 internal import Log
 
-/// What a dataflow gets from the main dataflow's operators while it builds views. See ``ImportPlan``.
+// Lets a backfill build new views from the state of running operators, instead of replaying the log. Each such import
+// feeds the rows of an operator in the main dataflow to a stand-in, a source operator in the backfill's dataflow. See
+// `ImportPlan`.
+
+/// The imports of a dataflow that builds views.
 struct DataflowImports {
     var rows: [(standIn: OperatorID, rows: ImportedRows)] = []
     var types: [OperatorID: [DataType]] = [:]
-    /// The shards of row errors of the donors (``DataflowSetup/Start``).
+    /// The row errors of the donors, which are the views whose state is imported (``DataflowSetup/Start``).
     var donors: [(errors: ViewShard, successors: Set<RelationID>)] = []
     /// After this time, the step leaves the rest of the tables' rows to the next one. In nanoseconds.
     var pausesAt: Int64?
@@ -58,8 +62,8 @@ extension WorkerDataflow {
         return imports.rows.contains { $0.rows.push(upTo: epoch.rawValue, into: worker, source: $0.standIn) }
     }
 
-    /// A checkpoint must know where the rows lie that come from the main dataflow. Call it before the nodes are
-    /// installed.
+    /// Tells the worker how the rows from the main dataflow are distributed, because a checkpoint must know that. Call
+    /// it before the operators are installed.
     func placeStandIns(of setup: DataflowSetup, asIn main: WorkerDataflow) {
         for stateImport in setup.imports ?? [] {
             worker.place(stateImport.standIn, like: stateImport.node, port: stateImport.port, of: main.worker)
@@ -71,7 +75,7 @@ extension WorkerDataflow {
 
     private static func table(ofImport standIn: OperatorID) -> String { "taps/\(standIn.rawValue)" }
 
-    /// Writes more of what the imports have given. Returns false once the checkpoint has it all.
+    /// Writes the next part of the imported rows to a checkpoint. Returns false once all of them are written.
     func saveImported(_ put: (StateBlock) -> Void) -> Bool {
         imports.rows.contains { standIn, imported in
             DecimalScratch.scoped {

@@ -1,5 +1,8 @@
 internal import Dataflow
 
+// Enforces the limits of views on a worker: it charges CPU time to the roles that own the views, and suspends a view
+// whose dead letters or overflow would endanger the node. So one view cannot starve the others.
+
 /// The memory and CPU limits of a dataflow's views, taken from the plan of its latest step.
 struct DataflowLimits {
     /// The bytes that single views may keep on a node.

@@ -1,9 +1,11 @@
 internal import Dataflow
 internal import Log
 
-/// Builds a slice of some views, and joins it with the rest: see ``PartialBackfill``.
+// A worker's side of a partial backfill, which computes only a slice of some views again, such as the rows of a few
+// keys. The slice is then merged with the other rows, which is much cheaper than a full replay. See `PartialBackfill`.
+
 extension WorkerDataflow {
-    /// Rows that a view must lose and get, and the nodes behind it that get them too.
+    /// The rows that a view must lose and gain, and the downstream operators that must get these changes too.
     struct Correction {
         let view: RelationID
         let node: OperatorID
@@ -61,7 +63,7 @@ extension WorkerDataflow {
             if builder === self {
                 complete(built, from: former, prefilter, rows)
                 worker.retire(rest)
-                // What the former version still holds beside the new one.
+                // The count includes the rows that the former version still holds beside the new version.
                 report.entriesBuilt += max(sliced, former.assumeIsolated { $0.size.rows })
             } else {
                 report.entriesBuilt += sliced

@@ -1,7 +1,9 @@
 internal import Dataflow
 internal import Log
 
-/// Finds the partitions whose owners get help in a step: see ``SharedRead``.
+// Chooses the partitions that several workers read together in a step. Otherwise a topic with few partitions would be
+// decoded by only a few workers. See `SharedRead`.
+
 extension WorkerDataflow {
     /// The messages of shared reads travel as rows of edges from this number on.
     private static let firstSharedEdge: Int = 1 << 61
@@ -11,7 +13,7 @@ extension WorkerDataflow {
     /// The payload that a worker takes at a time, of all topics together.
     private static let sharedBytes: Int = 16 << 20
 
-    /// Call it when the worker has begun the step. Returns the reads that this worker takes part in, by their edges.
+    /// Begins the shared reads of a step that the worker has just begun. Returns this worker's reads, by their edges.
     func beginSharedReads(_ plan: StepPlan, from reached: Frontier, mailbox: Mailbox) -> [OperatorID: SharedRead] {
         let topics: [(name: String, shares: [Int: ReadShares])] = sharedTopics(plan, from: reached)
         var reads: [OperatorID: SharedRead] = [:]

@@ -3,8 +3,8 @@ internal import Log
 
 /// Saves a dataflow's state to a snapshot at the end of a step, and restores it before the first step.
 extension WorkerDataflow {
-    /// All tables: those of the operators, then the rows of views, errors, dead letters and what sinks have not
-    /// written.
+    /// All state tables: those of the operators, and then the rows of views, row errors, dead letters and the unwritten
+    /// changes of sinks.
     var stateTables: [StateTable] { worker.stateTables + shardTables }
 
     /// The state tables of all shards. Those of views come first.
@@ -27,7 +27,7 @@ extension WorkerDataflow {
         add(shards.views, .views) { places[$0] ?? .unmovable }
         let derived = Set(worker.derivedViews.map { Self.table(ofView: $0.id) })
         for index in tables.indices { tables[index].isDerived = derived.contains(tables[index].name) }
-        // Where an error lies does not matter to those who read them: they add up those of all workers.
+        // Row errors may be on any worker, because readers add up the errors of all workers.
         add(shards.errors, .errors) { _ in .anywhere }
         add(shards.deadLetters.filter { $0.key != amended }, .deadLetters) { _ in .anywhere }
         return tables
@@ -76,7 +76,7 @@ extension WorkerDataflow {
         undos.append(StateUndo(tables, of: worker, mayBeBrief: true))
     }
 
-    /// Memory for the copies of all views that can go back to a snapshot.
+    /// Reserves memory for copies of the views that can be rolled back to a snapshot.
     private func makeSpare() -> SpareMemory {
         let copied = shards.views.filter { view in undos.contains { $0.covers(Self.table(ofView: view.key)) } }
         return SpareMemory(copied.values.flatMap { $0.assumeIsolated { $0.blockSizes } })
@@ -95,7 +95,7 @@ extension WorkerDataflow {
         return memory
     }
 
-    /// Takes over the former worker's tables, as far as they can go back to the snapshot.
+    /// Takes over the previous generation's state tables in memory, as far as they can be rolled back to the snapshot.
     private func inherit(_ source: SnapshotSource) -> (names: Set<String>, undo: StateUndo)? {
         guard let state = former?.take(), let undo = state.undos.first(where: { $0.name == source.name }) else {
             return nil
@@ -112,8 +112,8 @@ extension WorkerDataflow {
         return (names, undo)
     }
 
-    /// Nanoseconds that ``writeOn(besideWork:)`` takes. Other work pushes a run of keys out of the CPU's cache, so
-    /// beside it the turns are long enough for one.
+    /// The nanoseconds that one call of ``writeOn(besideWork:)`` may take. Other work evicts a run of keys from the
+    /// CPU's cache, so beside other work a call is long enough to write a whole run.
     private static let writeTimes: (quiet: Int64, busy: Int64) = (1_000_000, 4_000_000)
 
     /// Writes the next part of the running snapshot. Returns whether more can be written at once.
@@ -227,7 +227,7 @@ extension WorkerDataflow {
         }
     }
 
-    /// Reads those of the tables that take the rows of another version without computing anything. Returns the others.
+    /// Loads the tables that take another version's rows without computing anything, and returns the other tables.
     func readLentRows(
         _ share: SnapshotFile.Share, among tables: [StateTable], _ source: SnapshotSource,
         from fetched: SnapshotStore.Fetched, _ isOver: @escaping () -> Bool
@@ -283,7 +283,8 @@ extension WorkerDataflow {
 }
 
 extension Inheritance {
-    /// For a table with a key: its columns over the former ones. nil if its rows must be computed or checked.
+    /// For a table with a key, the origin of each column among the former version's columns. It is nil if the rows must
+    /// be computed or checked.
     ///
     /// Rows on disk that are taken this way get a format that release 0.6.0 cannot read. No table gets ``sameColumns``
     /// while a node of that release is a member.
@@ -315,8 +316,8 @@ extension SnapshotSource {
     func formerName(ofTable name: String) -> String {
         let number: Substring = name.prefix { $0 != "." }
         for (id, successor) in successors ?? [:] {
-            // A lease has rows, but no values for records. Its table has judged these itself, and has dead letters of
-            // its own.
+            // A table that has borrowed another version's rows (a lease) has `rows` but no `values`. It has validated
+            // its records itself, so it has its own dead letters.
             let isLease: Bool = successor.rows != nil && successor.values == nil
             if successor.sameColumns != nil, !isLease, name == "\(ShardSet.Kind.deadLetters.rawValue)/\(id.rawValue)" {
                 return "\(ShardSet.Kind.deadLetters.rawValue)/\(successor.from.rawValue)"
@@ -327,7 +328,7 @@ extension SnapshotSource {
             for kind in [ShardSet.Kind.views, .errors, .sinks] where name == "\(kind.rawValue)/\(id.rawValue)" {
                 return "\(kind.rawValue)/\(successor.from.rawValue)"
             }
-            // These have the changes of a sink with its former columns.
+            // The tables with this prefix hold the changes of a sink with its former columns.
             let prefix: String = "\(ShardSet.Kind.sinks.rawValue)/\(id.rawValue)/"
             if name.hasPrefix(prefix) {
                 return "\(ShardSet.Kind.sinks.rawValue)/\(successor.from.rawValue)/\(name.dropFirst(prefix.count))"

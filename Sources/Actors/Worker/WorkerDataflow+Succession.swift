@@ -2,7 +2,10 @@ internal import Dataflow
 internal import Log
 internal import Reading
 
-/// New versions of tables that keep the verdicts of their former versions: see ``Succession``.
+// Lets a new version of a table continue where its former version stands on this worker, with the same position, dead
+// letters and rows. Old records stay accepted or refused as they were, so they need not be read again. A border is an
+// offset at which one version takes over from the other. See `Succession`.
+
 extension WorkerDataflow {
     /// Gives new borders to the tables that have begun or ceased to serve. Call it before a step.
     func catchUp(withBorders borders: [RelationID: [[Int: Int64]]]) {
@@ -19,7 +22,8 @@ extension WorkerDataflow {
         }
     }
 
-    /// How a table that is being installed reads a partition. With a predecessor, it goes on where that one is now.
+    /// Describes how a newly installed table reads a partition. A table with a predecessor starts at that table's
+    /// position.
     func sourceTable(_ table: DataflowSetup.Table, in partition: TopicPartition, dead: ViewShard?) -> SourceTable {
         var start: Int64 = table.start[partition.partition] ?? 0
         var known: SourceReport? = table.known?[partition.partition]
@@ -59,7 +63,8 @@ extension WorkerDataflow {
         }
     }
 
-    /// Between two steps: a table takes the rows that it has borrowed. It does nothing for the lease of a view.
+    /// Makes a table the owner of the rows that it has borrowed. Call it between two steps. It ignores the lease of a
+    /// view.
     func takeRows(for table: RelationID, by lease: StateLease) throws(GraphError) {
         guard let rows: TableLease = lease.rows else { return }
         guard let (node, equivalent) = lease.equivalents.first, let epoch: Epoch = finishedEpoch,
@@ -69,7 +74,7 @@ extension WorkerDataflow {
         let left: BorrowedRows = try worker.moveRows(
             borrowed, from: equivalent, to: node, after: epoch.rawValue, hasOwnValues: rows.hasOwnValues)
         own.assumeIsolated { $0.takeRows(of: lender, leaving: left) }
-        // The rows of earlier epochs have only the constants.
+        // In earlier epochs, the added columns had only their constant defaults, so those epochs must not be read here.
         if rows.hasOwnValues { own.assumeIsolated { $0.begin(after: epoch - 1) } }
     }
 }

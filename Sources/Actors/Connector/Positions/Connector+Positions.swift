@@ -1,5 +1,8 @@
 package import Log
 
+// Lets a source's task say which offsets of the log correspond to a position in its external system, such as a
+// PostgreSQL LSN. A query uses the answer to wait for a write that the client has made in that system.
+
 /// A question to a source's task, which translates between positions in the external system and frontiers of the log.
 package enum SourceQuestion: Hashable, Sendable, Codable {
     /// Asks for a frontier that covers these writes. The task may take `milliseconds` to reach them.

@@ -1,5 +1,8 @@
 package import Dataflow
 
+// Lets a sink keep writing when a release changes its columns, although changes with the old columns may still be
+// waiting. The functions here sort such changes by their columns, and convert them for one batch.
+
 /// A release may give a sink a new input with other columns. Each set of columns is called a shape, and a batch is
 /// written in the shape of the input that it ends with.
 extension SinkDefinition {
@@ -7,7 +10,7 @@ extension SinkDefinition {
     /// shape.
     func shape(of input: Int64?) -> Int64 { shapes.first { $0.lastInput >= input ?? id }?.lastInput ?? .max }
 
-    /// The sink as it was with an input.
+    /// Returns the sink's definition as it was with this input.
     func with(input: Int64?) -> SinkDefinition {
         guard let shape: SinkShape = shapes.first(where: { $0.lastInput >= input ?? id }) else { return self }
         var sink: SinkDefinition = self
@@ -18,7 +21,7 @@ extension SinkDefinition {
         return sink
     }
 
-    /// The columns that it had with an input, under the names that they have now.
+    /// Returns the columns that the sink had with this input, under their current names.
     private func presentColumns(of input: Int64?) -> [ColumnSchema] {
         let names: [String: String] = shapes.first { $0.lastInput >= input ?? id }?.presentNames ?? [:]
         var columns: [ColumnSchema] = with(input: input).columns
@@ -48,10 +51,11 @@ extension SinkDefinition {
     /// The changes in the present shape. Use it once the sink has written all changes in earlier shapes.
     package func inPresentColumns(_ changes: [Delta]) -> [Delta] { byShape(changes)[.max] ?? [] }
 
-    /// The changes of a batch that ends with an input, in its columns.
+    /// Combines changes of several shapes into one batch, in the columns of the input that the batch ends with.
     ///
-    /// Changes in earlier columns take back what the target has. With a key, all new rows go out, and the keys that are
-    /// gone. Without one, a row stays as it was written if it is equal in the new columns.
+    /// Changes with earlier columns retract rows that the target has. A sink with a key writes all new rows, and
+    /// removes the keys that are gone. A sink without a key leaves a written row alone if it is equal in the new
+    /// columns.
     func joined(_ changes: [Int64: [Delta]], at input: Int64?) -> [Delta] {
         let (last, sink): (Int64, SinkDefinition) = (shape(of: input), with(input: input))
         let former: [Delta] = shapes.filter { $0.lastInput < last }.flatMap { shape in

@@ -1,6 +1,9 @@
 package import Dataflow
 package import Log
 
+// The dead letters of a sink: the rows that its target has refused, and that the sink has skipped. They are kept in a
+// topic of the log, so that a user can inspect them, dismiss them or have them sent again.
+
 /// A row that a sink has skipped, and whether it has since been dismissed, requested again or sent.
 ///
 /// In the log, a letter's record has its texts and then the row, unless the row is large. Later records with the key
@@ -13,7 +16,7 @@ package struct SinkLetter: Sendable {
     let row: Delta?
     package fileprivate(set) var isWanted: Bool = false
     fileprivate(set) var isDismissed: Bool = false
-    /// Whether a later change has taken the place of its row.
+    /// Whether a later change has replaced the letter's row.
     fileprivate var isUndone: Bool = false
     fileprivate(set) var sentAt: Epoch?
 

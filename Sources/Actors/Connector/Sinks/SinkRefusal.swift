@@ -1,12 +1,16 @@
 package import Dataflow
 
+// Lets a sink find the single row that makes its target refuse a whole batch, by writing ever smaller parts of the
+// batch. The sink can then skip that row and deliver the others.
+
 /// Says where in a batch a sink continues after its target has refused some rows. The sink halves the part until it has
 /// found the one refused row. All rows before the part have arrived, or were skipped or left to the next batch.
 package struct SinkPart: Sendable, Hashable {
     /// Into how many slices the batch is cut (``SinkText``).
     package var slices: Int
     package var slice: Int
-    /// The rows of the slice that go out next, alone. nil for this slice and all later ones, as they are.
+    /// The rows of the slice that are written next, by themselves. If nil, this slice and all later ones are written
+    /// whole.
     package var rows: Range<Int>?
     /// How many rows the slice has. 0 without ``rows``.
     package var size: Int = 0

@@ -2,6 +2,9 @@ package import Dataflow
 package import Log
 internal import Reading
 
+// The task that runs one sink, and the feed from which it gets the changes of its input. A sink writes at its own pace
+// in this task, so a slow target does not hold up the views.
+
 /// Gives a ``SinkTask`` the committed changes of the sink's input. For a target that ``SinkTarget/awaitsRecord``, the
 /// commit of the newest epoch may not be in the log yet.
 package protocol SinkFeed: Sendable {
@@ -61,7 +64,7 @@ package actor SinkTask {
     /// The changes of the batch in flight.
     private var changes: [Delta] = []
     private var isNetted: Bool = false
-    /// The outcome of the next step `publish`, if that has run beside `record`.
+    /// The outcome of the next `publish` step, if that step has already run in parallel with `record`.
     private var published: Result<Void, ConnectorError>?
     /// The sink's definition with the columns of the batch in flight.
     private var shaped: SinkDefinition
@@ -77,7 +80,8 @@ package actor SinkTask {
     private var retries: Bool = false
     /// Tracks later changes to the batch's rows. nil until the target refuses a row of the batch.
     private var corrections: SinkCorrections?
-    /// The newest epoch that `corrections` knows, and when they may be read again, in nanoseconds.
+    /// The newest epoch that `corrections` covers, and the time in nanoseconds from which later changes may be read
+    /// again.
     private var examined: (epoch: Epoch, until: Int64) = (.min, .min)
     /// Whether the target must be empty: the sink has written nothing yet, and was not told to take the target over.
     private var needsEmptyTarget: Bool
@@ -186,7 +190,7 @@ package actor SinkTask {
             } else {
                 try await target.publish(SinkBatch(record: record, changes: changes))
             }
-            // The columns may have changed since it was opened.
+            // The target's columns may have changed since the target was opened.
             notes = await target.notes()
         case .examine(let record): return .examined(hasChanged: try await hasRefusedRowChanged(since: record.to.epoch))
         case .pass(let record, let place, .nextBatch):
@@ -208,14 +212,14 @@ package actor SinkTask {
         throw ConnectorError(Self.refusal(ofForeignData: found) + ", or say ALTER SINK … RESYNC")
     }
 
-    /// - Parameter found: what ``SinkTarget/foreignData()`` has said.
+    /// Returns the error message for a target that has others' data. `found` is from ``SinkTarget/foreignData()``.
     static func refusal(ofForeignData found: String) -> String {
         "\(found) that this sink has not written, and could overwrite or delete. Remove them, or name another target. "
             + "To write there anyway, create the sink with take_over = true"
     }
 
-    /// The log must not name an epoch before its commit, because after a crash its number could stand for other
-    /// records.
+    /// Appends a batch's record to the sink's log, once the batch's last epoch is committed. The log must not name an
+    /// epoch earlier, because after a crash the epoch's number could stand for other records.
     private func append(_ record: SinkRecord) async throws(ConnectorError) {
         guard await feed.waitForCommit(of: record.to.epoch) else { throw ConnectorError("the sink has stopped") }
         try await logging { () async throws(LogError) in
@@ -290,8 +294,8 @@ package actor SinkTask {
         return .taken(upTo: point, count: SinkBatch.count(changes), gross: all + SinkBatch.count(rows))
     }
 
-    /// The dead letters that a new batch is to send again. For a recorded batch that ends with an epoch, those that it
-    /// has.
+    /// Returns the dead letters that a new batch must send again. If `end` is given, returns the letters that were sent
+    /// with the recorded batch which ends at that epoch.
     private func letters(sentAt end: Epoch?) async throws(ConnectorError) -> [SinkLetter] {
         guard retries || end != nil else { return [] }
         let all: [SinkLetter] = try await logging { () async throws(LogError) in try await log.letters() }

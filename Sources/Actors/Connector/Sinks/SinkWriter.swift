@@ -1,6 +1,9 @@
 package import Dataflow
 internal import Log
 
+// Lets a sink write from several nodes. Each call of the sink's target is encoded as a `SinkCall`, which a `SinkWriter`
+// carries out on the node of the task.
+
 /// One call of a ``SinkTarget``, for a task that may be on another node.
 package struct SinkCall: Sendable, Codable, Equatable {
     package enum Step: String, Sendable, Codable {
@@ -16,7 +19,7 @@ package struct SinkCall: Sendable, Codable, Equatable {
     package var sink: SinkDefinition
     /// See ``SinkRecord/encoded``. nil if there is no batch to ask for.
     private var encoded: String?
-    /// How many rows come or go in the task's share. nil until it is taken.
+    /// How many rows the task's share adds or removes. It is nil until the share has been taken.
     package var count: Int64?
 
     package init(_ step: Step, _ sink: SinkDefinition, _ record: SinkRecord?, count: Int64? = nil) {

@@ -2,6 +2,10 @@ package import Dataflow
 internal import Log
 internal import Reading
 
+// Asks the external system of a source or a sink (its "other side") questions without running the connector: whether it
+// answers, which columns it has, and whether they fit. `CHECK CONNECTOR` uses the answers, and so does a table that is
+// created without columns.
+
 /// What `CHECK CONNECTOR` has found.
 package struct CheckResult: Sendable {
     package var missing: [String] = []
@@ -76,7 +80,8 @@ extension ConnectorRegistry {
         }
     }
 
-    /// The columns for a table that has none: by the source's schema, by the format's, or else by some records.
+    /// Finds the columns for a table that declares none: from the source's schema, the format's schema, or sample
+    /// records.
     package func columns(for draft: TableSchema) async throws(ConnectorError) -> FoundColumns {
         let findings: Findings = try await look(
             at: .source(draft), draft.connector, draft.options, samplesMax: Self.samplesMax)
@@ -86,9 +91,9 @@ extension ConnectorRegistry {
         return found
     }
 
-    /// What the other side lacks for a table, such as a column or a right.
+    /// Returns what the external system lacks for a table, such as a column or a right.
     ///
-    /// - Throws: if it cannot be asked.
+    /// - Throws: if the system cannot be asked.
     package func missing(for table: TableSchema) async throws(ConnectorError) -> [String] {
         do {
             return try await look(at: .source(table), table.connector, table.options).missing
@@ -98,7 +103,7 @@ extension ConnectorRegistry {
         }
     }
 
-    /// Compares a source with what its other side has now. nil if that has no schema.
+    /// Compares a source's columns with its external system's current schema. Returns nil if that system has no schema.
     package func compare(_ table: TableSchema, positions: [String: [UInt8]]) async throws(ConnectorError) -> Findings? {
         var findings = Findings()
         if tellsChanges(table) {

@@ -1,10 +1,13 @@
 package import Dataflow
 
+// Lists the tables of an external database, so that one statement can create a source for each table of a schema, and
+// tables that appear later can get their sources too.
+
 /// A table that exists in a connector's external system.
 package struct ListedTable: Sendable {
     /// The table's name without its schema.
     package let name: String
-    /// The ways to write it in the option `table`, the most exact first.
+    /// The ways to write the table's name in the option `table`, the most exact first.
     package let spellings: [String]
 
     package init(name: String, spellings: [String]) { (self.name, self.spellings) = (name, spellings) }

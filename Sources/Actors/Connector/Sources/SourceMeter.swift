@@ -1,6 +1,9 @@
 internal import Log
 internal import Synchronization
 
+// The channel through which a source's task reports its progress to the node. The task is restarted after a failure,
+// and each run is called a try, so the figures are kept outside the task.
+
 /// The services of the node that a source's task uses.
 struct SourceHost: Sendable {
     let log: any EventLog
@@ -31,11 +34,11 @@ final class SourceMeter: Sendable {
         var hasBegun: Bool = false
         /// When a try failed, if no later one has appended or reported anything.
         var failingSince: ContinuousClock.Instant?
-        /// Whether the log has all that the other side had at some moment of the present try.
+        /// Whether the log has all records that the external system had at some moment of the current try.
         var hasCaughtUp: Bool = false
         /// The phases that the present try has declared, by topic. nil for a source that reports only its lag.
         var declared: [String: SourcePhase]?
-        /// How many declarations there were, and up to which of them the log has their phases.
+        /// How many declarations of phases there were, and how many of them have been written to the log.
         var declarations: Int = 0
         var confirmed: Int = 0
 
