@@ -1,4 +1,6 @@
-/// Errors on the wire. Errors in the table arrive as they were thrown. Others arrive as their description.
+// Carries the errors of distributed methods between nodes, so that a caller can catch an error by its type.
+
+/// Errors whose type is in the table arrive as they were thrown. Other errors arrive as their description.
 ///
 /// An error of the table is the payload of a ``CallError`` that has ``CallStatus/failed``: a CBOR map
 /// `{"type": text, "value": item}`.

@@ -1,5 +1,8 @@
 package import Distributed
 
+// The actor system behind all control calls between nodes. It lets the code call another node like a local actor, while
+// time limits, retries and restarts of nodes are handled here.
+
 /// Why an actor of another node is gone.
 package enum ActorTermination: Sendable, Equatable {
     /// Membership has removed that incarnation of the node.

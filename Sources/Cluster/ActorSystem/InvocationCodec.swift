@@ -1,5 +1,7 @@
 package import Distributed
 
+// Encodes and decodes the calls of distributed methods, as Swift's distributed actors require of `ClusterActorSystem`.
+
 /// A call of a distributed method on the wire: a CBOR map.
 ///
 /// ```

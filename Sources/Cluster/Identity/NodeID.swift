@@ -1,3 +1,6 @@
+// How nodes are identified: by a name, which survives restarts, and an incarnation, which does not. Together they let a
+// cluster reject the messages of a node's earlier run.
+
 /// The name that an operator gives to a node: 1 to 63 lower-case letters, digits, `-`, `_` and `.`.
 package struct NodeName: Hashable, Comparable, Sendable, CustomStringConvertible {
     package let text: String

@@ -1,5 +1,7 @@
 internal import Binary
 
+// The basic writer and reader of bytes with which the gossip messages of cluster membership are encoded.
+
 /// Appends big-endian integers and texts.
 struct ByteWriter {
     var bytes: [UInt8] = []

@@ -1,3 +1,7 @@
+// The gossip half of the membership protocol, which follows SWIM. Each message carries claims that members are alive,
+// suspect, dead or gone, so news spreads without a central node. A node refutes a wrong claim about itself by raising
+// its refutation number.
+
 extension Membership {
     // MARK: Receiving
 
@@ -64,7 +68,7 @@ extension Membership {
         }
     }
 
-    /// Objects to a wrong claim about this node. It is wrong as long as the node can say so.
+    /// Objects to a claim that this node is not alive. Such a claim is wrong as long as the node is able to object.
     private mutating func refute(_ claim: Claim, into effects: inout [Effect]) {
         guard let ownIndex, !hasLeft, claim.status != .alive, claim.refutation >= members[ownIndex].refutation else {
             return
@@ -90,7 +94,7 @@ extension Membership {
         effects.append(.send(message(kind, to: index), to: members[index].node))
     }
 
-    /// Exchanges everything with a random member that is not dead.
+    /// Exchanges the claims about all members with a random member that is not dead.
     mutating func exchange(using rng: inout some RandomNumberGenerator, into effects: inout [Effect]) {
         let candidates = members.indices.filter { $0 != ownIndex && members[$0].status < .dead }
         guard let index = candidates.randomElement(using: &rng) else { return }
@@ -128,7 +132,8 @@ extension Membership {
 
     private func claim(_ index: Int) -> Claim {
         let member = members[index]
-        // This node's own suspicion is passed on as such, so that it confirms those of others.
+        // If this node suspects the member too, it names itself as the accuser, which confirms the suspicions of
+        // others.
         let accuser: NodeName
         switch member.status {
         case .alive, .left: accuser = member.node.name

@@ -1,3 +1,7 @@
+// The failure detector of the membership protocol, which follows SWIM. A node pings the members in turn. If one does
+// not answer, it asks others to ping that member, so that one bad link does not make a member suspect. A nack is such a
+// helper's report that it got no answer either.
+
 extension Membership {
     // MARK: Starting
 
@@ -185,7 +189,8 @@ extension Membership {
             members[target].isGone = true
             return set(target, .dead, refutation: members[target].refutation, into: &effects)
         }
-        // Either those members did not answer, or there are none. Maybe this node itself is slow.
+        // Either the members that were asked to help did not answer, or there are none. So this node itself may be
+        // slow.
         if probe.nacks < probe.nacksExpected || probe.nacksExpected == 0 {
             counters.nacksMissed += probe.nacksExpected - probe.nacks
             health = min(settings.healthMax, health + 1)

@@ -1,5 +1,9 @@
 internal import Synchronization
 
+// A stream of frames between two nodes, and the callbacks of its receiver. Streams carry continuous traffic such as
+// rows, with flow control: a receiver returns credit for the bytes that it has processed, and only then may the peer
+// send more.
+
 /// Callbacks of a stream. They run on the connection's event loop, so they must return quickly.
 package struct StreamReceiver: Sendable {
     /// A whole frame has arrived. Return its credit through ``ByteStream/consumed(_:)`` once it is processed. Until
@@ -60,7 +64,7 @@ package final class ByteStream: Sendable {
         var resetCode: UInt32?
     }
 
-    /// The path that it was opened with.
+    /// The path with which the stream was opened.
     package let path: String
     private let connection: PeerConnection
     private let sendBytesMax: Int
@@ -82,7 +86,7 @@ package final class ByteStream: Sendable {
     ///
     /// - Parameter beyondLimit: accept the frame even if the queue is full. This is for output that must be sent as a
     ///   whole at a barrier. The sender must limit it. ``pendingBytes`` shows how much is waiting.
-    /// - Parameter isFollowed: a frame without this will follow. A few bytes wait for that one, and share its write.
+    /// - Parameter isFollowed: whether another frame follows. If so, a small frame waits and shares that frame's write.
     package func send(_ payload: [UInt8], beyondLimit: Bool = false, isFollowed: Bool = false) -> SendResult {
         let (result, mustSchedule) = state.withLock { state -> (SendResult, Bool) in
             guard !state.isClosed, !state.isFinishing else { return (.closed, false) }
@@ -160,7 +164,7 @@ package final class ByteStream: Sendable {
         }
     }
 
-    /// `count` bytes are on the socket. Returns whether the owner waits for room.
+    /// Notes that `count` bytes were written to the socket. Returns whether a waiting sender must be told of the room.
     func wrote(_ count: Int) -> Bool {
         state.withLock { state in
             state.pendingBytes -= count

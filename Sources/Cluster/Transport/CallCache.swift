@@ -1,6 +1,9 @@
 internal import Glibc
 internal import Synchronization
 
+// Makes it safe to repeat a call after a broken connection. The caller numbers the call with a ticket, and the serving
+// node remembers the answer under that number.
+
 /// Names a call, so that its repetition on another connection is recognised.
 package struct CallTicket: Sendable, Equatable {
     package var number: Int64
@@ -48,7 +51,7 @@ final class CallCache: Sendable {
     /// The highest numbers among a caller's calls that are no longer kept.
     private struct Forgotten {
         var any: Int64 = 0
-        /// The highest number among the calls that a repetition began. Their first try may still be on its way.
+        /// The highest number among the calls whose repetition arrived first. Their first try may still be on its way.
         var overtaken: Int64 = 0
     }
 
@@ -65,9 +68,9 @@ final class CallCache: Sendable {
 
     init(_ limits: TransportLimits) { self.limits = limits }
 
-    /// The call that answers this ticket: the one that came before, or else `new`.
+    /// Returns the call that answers this ticket: an earlier call with the same ticket, or else `new`.
     ///
-    /// - Throws: `unavailable` if it may have run and its answer is no longer kept.
+    /// - Throws: `unavailable` if the call may have run and its answer is no longer kept.
     func call(for ticket: CallTicket, of caller: NodeName, _ new: IncomingCall) throws(CallError) -> IncomingCall {
         let key = Key(caller: caller, number: ticket.number)
         let found: IncomingCall? = state.withLock { state in

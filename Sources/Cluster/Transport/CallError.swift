@@ -1,3 +1,6 @@
+// The error of calls and streams between nodes. Its status tells the caller whether the call may have run, and whether
+// a retry can help.
+
 /// How a call or a stream between nodes failed.
 ///
 /// The raw values are part of the wire format. They are never reused or renumbered. Unknown values are read as

@@ -4,6 +4,9 @@ internal import NIOPosix
 internal import NIOSSL
 internal import Synchronization
 
+// The network layer of a cluster. Gossip, control calls and rows between nodes all go through one `ClusterTransport` on
+// each node, so that peers are authenticated in one place.
+
 /// How a node communicates with its peers.
 package struct TransportConfiguration: Sendable {
     package var local: HandshakeLocal

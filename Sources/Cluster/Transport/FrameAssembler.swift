@@ -1,5 +1,8 @@
 internal import CXXHash
 
+// Splits a stream between nodes into frames with checksums, and reassembles them. HTTP/2 delivers bytes in arbitrary
+// chunks, but receivers need whole, undamaged messages.
+
 /// The format of messages on an ordered byte stream: a length, a checksum and the bytes.
 ///
 /// ```

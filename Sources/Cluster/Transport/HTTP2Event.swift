@@ -1,3 +1,6 @@
+// The headers, events and error codes that `HTTP2Session` and `HTTP2Handler` exchange. The session parses HTTP/2, and
+// the handler turns these events into calls and streams between nodes.
+
 /// A header field of HTTP/2: a lower-case name and a value.
 package struct HTTP2Header: Sendable, Equatable {
     package var name: String

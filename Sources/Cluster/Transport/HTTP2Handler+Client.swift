@@ -1,6 +1,9 @@
 internal import Binary
 internal import NIOCore
 
+// The client's side of a connection between nodes: it begins the handshake, sends calls, collects their answers and
+// opens streams. Only the node that has made a connection may start calls and streams on it.
+
 /// A call from this node whose answer has not arrived yet.
 struct ClientCall {
     let call: OutgoingCall
@@ -15,7 +18,6 @@ struct ClientCall {
     }
 }
 
-/// The client's side: the handshake, calls and new streams.
 extension HTTP2Handler {
     func beginHandshake() {
         guard case .client(let handshake, let purpose, _) = role else { return }

@@ -1,6 +1,9 @@
 internal import Binary
 internal import NIOCore
 
+// The server's side of a connection between nodes: it answers the handshake, runs calls and accepts streams. Until the
+// handshake has succeeded, a peer gets nothing but the health check.
+
 /// A request that is being read, is running, or whose answer is being sent.
 struct ServedRequest {
     enum Kind {
@@ -18,12 +21,11 @@ struct ServedRequest {
     let timeout: Duration
     var ticket: CallTicket?
     var running: IncomingCall?
-    /// How often its caller had asked for the call when this request came.
+    /// How often the caller had sent this call when this request arrived.
     var tries: Int = 0
     var isAnswered = false
 }
 
-/// The server's side: the handshake, calls and new streams.
 extension HTTP2Handler {
     func receiveRequest(_ headers: [HTTP2Header], on stream: HTTP2StreamID, isEnd: Bool) {
         guard requests[stream] == nil, streams[stream] == nil else {

@@ -1,3 +1,6 @@
+// Moves the frames of open `ByteStream`s to and from their HTTP/2 connection. Once a stream is open, the client and the
+// server treat it alike, so both share this code.
+
 /// A stream of frames on its connection.
 struct OpenStream {
     let stream: ByteStream
@@ -6,7 +9,6 @@ struct OpenStream {
     var hasFinished = false
 }
 
-/// Streams of frames. They work the same on both sides once they are open.
 extension HTTP2Handler {
     func register(_ stream: ByteStream, _ id: HTTP2StreamID, _ receiver: StreamReceiver) {
         streams[id] = OpenStream(
@@ -16,9 +18,9 @@ extension HTTP2Handler {
         shared.counters.update { $0.streamsOpened += 1 }
     }
 
-    /// Takes over what other threads have requested from the stream since the last call.
+    /// Hands to the session the frames, the credit and the end that other threads have queued on the stream.
     func service(_ stream: ByteStream) {
-        // If the stream is not open yet, opening it will do this. If it is closed, there is nothing to do.
+        // A stream that is not open yet is serviced when it opens. A closed stream needs nothing.
         guard let id = streamIDs[ObjectIdentifier(stream)] else { return }
         let outgoing = stream.takeOutgoing()
         if let code = outgoing.resetCode {

@@ -1,5 +1,9 @@
 internal import CCrypto
 
+// The handshake that opens every connection between nodes. It keeps out other clusters and peers without the shared
+// secret, and chooses a wire version that both sides know. It also tells each side the other's name and incarnation, a
+// number that changes when a node restarts. `ServerHandshake` has a diagram.
+
 /// A cluster's shared secret. It is never sent. Both sides prove that they have it.
 package struct ClusterSecret: Sendable, Equatable {
     /// A shorter secret could be guessed from one recorded handshake.
@@ -43,9 +47,10 @@ package struct ClusterSecret: Sendable, Equatable {
     }
 }
 
-/// What this node brings to a handshake.
+/// This node's identity, wire versions and secret, as a handshake needs them.
 package struct HandshakeLocal: Sendable {
-    /// The cluster's identifier, which was created with its log. Two different clusters never talk.
+    /// The cluster's identifier, which was created with the cluster's event log. Nodes of different clusters never
+    /// connect.
     package var clusterID: String
     package var node: NodeID
     package var wireVersions: WireVersions
@@ -106,7 +111,7 @@ package struct ServerHandshake: Sendable {
     /// The reason for the refusal as the peer should read it. The thrown error is for this side's log.
     package private(set) var toldReason: String?
 
-    /// What it probably means if the peer hangs up now. A peer with another secret says nothing more.
+    /// The likely reason if the peer hangs up now. A peer with another secret hangs up without an explanation.
     package var hangUpReason: String? {
         guard case .proving(let hello, _, _) = phase else { return nil }
         return "node \(hello.node.name) hung up instead of proving itself: it probably has another cluster secret"
@@ -224,7 +229,7 @@ package struct ClientHandshake: Sendable {
     }
 }
 
-/// The text that both proofs cover.
+/// The text that the proofs sign: the label of the signing side, followed by the hello and the welcome.
 enum HandshakeTranscript {
     static let server = "dataprism server v1"
     static let client = "dataprism client v1"

@@ -1,5 +1,8 @@
 internal import Binary
 
+// The byte formats of the two messages with which nodes open a connection: the client's hello and the server's welcome.
+// `Handshake.swift` has the exchange itself.
+
 /// The client's first message. Its format never changes, because it is read before both sides agree on a version.
 ///
 /// ```

@@ -2,6 +2,9 @@ internal import Glibc
 internal import NIOSSL
 internal import Synchronization
 
+// Loads and checks the certificates with which nodes prove their identity to each other. The files are read again when
+// they change, so that certificates can be renewed without a restart.
+
 /// The paths of a node's certificate, its key and the cluster's authority. All are PEM files.
 package struct TLSPaths: Sendable, Equatable {
     package var certificate: String
@@ -151,7 +154,7 @@ final class TLSFiles: Sendable {
         }
     }
 
-    /// This node has no certificate, but the peer requires one.
+    /// Returns the error for a node without a certificate whose peer requires one.
     static func missing(at address: String) -> CallError {
         CallError(.refused, "the peer at \(address) uses TLS, so this node needs --tls-cert, --tls-key and --tls-ca")
     }

@@ -1,5 +1,8 @@
 internal import Synchronization
 
+// What the transport between nodes shows to administrators: counters for the metrics, and a throttle that keeps refused
+// connections from flooding the log output.
+
 /// Counts since the transport was created, for metrics. Every field except `connections` only grows.
 package struct TransportCounts: Sendable, Equatable {
     /// Open connections, made by either side.

@@ -1,3 +1,6 @@
+// Maps the paths of calls and streams from other nodes to their handlers, so that the transport need not know what it
+// carries. The transport's own paths and header names are here too.
+
 /// The caller of a call, and how long it needs the answer.
 package struct CallContext: Sendable {
     package let path: String

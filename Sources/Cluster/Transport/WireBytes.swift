@@ -1,5 +1,7 @@
 internal import Binary
 
+// The basic writer and reader of bytes with which the handshake's messages are encoded.
+
 /// Writes the transport's messages: little-endian numbers, and byte strings with a `u16` length.
 struct WireWriter {
     private(set) var output: [UInt8] = []
