@@ -3,8 +3,8 @@ package import Dataflow
 package import Log
 internal import Reading
 
-// Reads a chosen part (a slice) of a table's records from the log, for a replay that computes only a part of a view.
-// The records are held against deletion during the read.
+// Reads a filtered part (a slice) of a table's records from the log, for a trace that follows a few rows through the
+// operators. The records are held against deletion during the read.
 
 extension NodeRuntime {
     /// Reads a slice of a table's records below a frontier. Returns also where each partition now begins, if the table

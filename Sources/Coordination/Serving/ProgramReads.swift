@@ -3,10 +3,10 @@ internal import Cluster
 package import Dataflow
 internal import Log
 
-// The fast path for small queries. Such a query is compiled into a `QueryProgram`, a list of steps that read few rows
-// straight from the shards (the workers' stores of rows). The program runs on the session's thread, with a
-// `LookUpTicket` that names an epoch and says where the shards are. If a shard declines, or a node is too slow, the
-// query falls back to the general query engine.
+// The fast path for small queries. Such a query is compiled into a `QueryProgram`, which reads few rows straight from
+// the shards (the workers' stores of rows). The program runs on the session's thread, with a `LookUpTicket` that names
+// an epoch and says where the shards are. If a shard declines, or a node is too slow, the query falls back to the
+// general query engine.
 
 /// The result of running a ``QueryProgram``, and what the run cost.
 package struct ProgramOutcome: Sendable {
