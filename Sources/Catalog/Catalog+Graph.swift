@@ -5,21 +5,21 @@
 extension Relation: Listed {
     /// A property by which the catalog finds relations without visiting the others.
     package enum Trait: Comparable, Sendable {
-        /// It reads this relation directly.
+        /// The relation reads this relation directly.
         case reads(RelationID)
-        /// It has a foreign key to this table.
+        /// The relation has a foreign key to this table.
         case refers(RelationID)
-        /// It is a table of this topic.
+        /// The relation is a table of this topic.
         case topic(String)
-        /// It has an index of this name.
+        /// The relation has an index of this name.
         case index(String)
-        /// It has indexes or constraints.
+        /// The relation has indexes or constraints.
         case indexes
-        /// It is a table whose records are not pushed over HTTP.
+        /// The relation is a table whose records are not pushed over HTTP.
         case connector
-        /// It is a table with amendments.
+        /// The relation is a table with amendments.
         case amended
-        /// It has a memory limit of its own.
+        /// The relation has a memory limit of its own.
         case memory
         /// The relation's plan may have a fault that this release has corrected.
         case unreviewed
@@ -58,9 +58,9 @@ extension GraphNode: Listed {
     package enum Trait: Comparable, Sendable {
         case reads(OperatorID)
         case owner(RelationID)
-        /// It is a view or a sink with a ``FailureHold``.
+        /// The node is a view or a sink with a ``FailureHold``.
         case failureHold
-        /// It keeps the versions of a table's rows.
+        /// The node keeps the versions of a table's rows.
         case versions
     }
 

@@ -14,7 +14,9 @@ extension Relation {
 }
 
 extension CatalogState {
-    /// - Parameter copiesTables: whether its connector copies the tables of a database.
+    /// Returns how the pipeline uses a source's table.
+    ///
+    /// - Parameter copiesTables: whether the source's connector copies the tables of a database.
     package func use(ofSource table: Relation, copiesTables: Bool) -> SourceUse {
         var use = SourceUse(servingCount: table.columns.count)
         if table.inactive == nil, table.name != table.schema?.name { use.newName = table.name }

@@ -24,7 +24,7 @@ package struct Constraint: Hashable, Sendable, Codable {
     package var comment: String?
     /// Whether statements check a foreign key. nil for `NOT ENFORCED`, which all those of earlier releases are.
     package var isEnforced: Bool?
-    /// Whether it was added with `NOT VALID`, so that older rows may break it. nil for no.
+    /// Whether the constraint was added with `NOT VALID`, so that older rows may break it. nil for no.
     package var isNotValid: Bool?
 
     package init(name: String, kind: Kind, columns: [Int]) {
@@ -40,7 +40,7 @@ package enum RelationPart: Hashable, Sendable, Codable {
 }
 
 extension Relation {
-    /// Its ``constraints``, and a table's primary key even if that has no name of its own.
+    /// The relation's ``constraints``, and a table's primary key even if that has no name of its own.
     package var allConstraints: [Constraint] {
         let stored: [Constraint] = constraints ?? []
         guard schema != nil, !key.isEmpty, !stored.contains(where: { $0.kind == .primaryKey }) else { return stored }

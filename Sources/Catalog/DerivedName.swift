@@ -3,7 +3,8 @@ package enum DerivedName {
     /// The most bytes of an identifier, as in PostgreSQL.
     package static let bytesMax: Int = 63
 
-    /// The name itself, unless it is too long to be typed. Then it ends with a hash, so that such names still differ.
+    /// Returns the name itself, unless it is too long to be typed. A longer name is cut and ends with a hash, so that
+    /// such names still differ.
     package static func fitting(_ name: String) -> String {
         guard name.utf8.count > bytesMax else { return name }
         let hash: UInt32 = FNV1a.hash32(name.utf8)
@@ -13,7 +14,7 @@ package enum DerivedName {
         return start + ending
     }
 
-    /// Whether ``fitting(_:)`` may have made it of a longer one. A character has up to four bytes.
+    /// Whether ``fitting(_:)`` may have cut this name from a longer one. A character has up to four bytes.
     package static func mayBeCut(_ name: String) -> Bool { name.utf8.count > bytesMax - 4 }
 
     /// The sequence of a serial or identity column.

@@ -43,7 +43,7 @@ extension Relation {
     /// records, or if it is a later version, which may have another key than the first.
     package var isReviewable: Bool { isMaintained || hasMisreadDebezium || schema?.lineage != nil }
 
-    /// Whether it is a table of Debezium's records whose reading rules did not decode the values.
+    /// Whether the relation is a table of Debezium's records whose reading rules did not decode the values.
     package var hasMisreadDebezium: Bool {
         schema.map { !$0.rules.decodesDebeziumValues && $0.formatName == "debezium" } == true
     }

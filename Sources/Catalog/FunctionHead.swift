@@ -26,7 +26,7 @@ package struct FunctionHead: Hashable, Sendable, Codable {
     package var volatility: String = "volatile"
     /// The text of its body.
     package var source: String = ""
-    /// Where the names in its statement were looked up.
+    /// The schemas in which the names in the function's statement were looked up.
     package var searchPath: [String] = [Namespace.standard]
 
     package init(name: String, schema: String, parameters: [Parameter], returnsSet: Bool) {

@@ -127,7 +127,7 @@ package struct ImportPlan: Sendable {
         return found
     }
 
-    /// Whether its rows come from the log, and may be on any worker.
+    /// Whether the node's rows come from the log, and may be on any worker.
     private func isUnplaced(_ id: OperatorID) -> Bool {
         guard let node: GraphNode = catalog.node(id) else { return false }
         switch node.kind {
@@ -296,7 +296,7 @@ extension GraphNode {
 }
 
 extension AggregateCall {
-    /// Whether its result may be a row error, as far as easily seen.
+    /// Whether the call's result may be a row error, as far as easily seen.
     package var mayFail: Bool {
         ![.count, .min, .max, .boolAnd, .boolOr].contains(function)
             && !([.sum, .avg].contains(function) && [.bigint, .numeric].contains(type))

@@ -9,10 +9,10 @@ package indirect enum JobRecord: Hashable, Sendable {
     /// The fields that jobs of all kinds have.
     package struct Head: Hashable, Sendable {
         package var number: Int
-        /// The first words of its statement.
+        /// The first words of the job's statement.
         package var source: String
         package var begun: Release.Act
-        /// nil until it has taken effect.
+        /// Who completed the job, and when. nil until the job has taken effect.
         package var done: Release.Act?
         /// Why the job is held up, or why it has ended early.
         package var note: String?
@@ -54,7 +54,7 @@ package indirect enum JobRecord: Hashable, Sendable {
         }
     }
 
-    /// The relations that it changes.
+    /// The relations that the job changes.
     package var members: [Release.Member] {
         switch self {
         case .release(let release): release.members
@@ -81,7 +81,7 @@ package indirect enum JobRecord: Hashable, Sendable {
 
 /// The record of an erasure, which removes records from the log for good.
 package struct ErasureRecord: Hashable, Sendable {
-    /// What is left to do. It names offsets, and never values.
+    /// The work that is left to do. It names offsets, and never values.
     package struct Work: Hashable, Sendable, Codable {
         package var topic: String
         /// The records to erase.
@@ -99,7 +99,7 @@ package struct ErasureRecord: Hashable, Sendable {
     }
 
     package var head: JobRecord.Head
-    /// nil once it is finished.
+    /// The remaining work, or nil once the erasure is finished.
     package var work: Work?
 
     package init(_ head: JobRecord.Head, work: Work?) {

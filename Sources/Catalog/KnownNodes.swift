@@ -29,7 +29,8 @@ package struct KnownNodes: Sendable {
         var name: OperatorID
         var hash: Int = 0
         var isShareable: Bool = false
-        /// For nodes over tables that have lost rows: state that has seen these has rows that no replay gives.
+        /// The deletions of records in the tables below the node. State that has seen the deleted records has rows that
+        /// no replay gives.
         var cuts: Set<Relation.TrimPoint> = []
     }
 
@@ -39,7 +40,8 @@ package struct KnownNodes: Sendable {
 
     package init() {}
 
-    /// For a view that is built from state (``ImportPlan``). It may also read what no replay gives, and what reads views.
+    /// Creates the index for a view that is built from state (``ImportPlan``). Such a view may also share operators
+    /// whose rows no replay gives, and operators that read views.
     package init(withState nodes: [GraphNode], without excluded: Set<OperatorID> = []) {
         for node in nodes where !excluded.contains(node.id) {
             if case .view = node.kind { facts[node.id] = Facts(name: node.id) } else { add(node) }
@@ -58,7 +60,8 @@ package struct KnownNodes: Sendable {
         }
         guard inputs.count == node.inputs.count else { return }
         var cuts: Set<Relation.TrimPoint> = Set(inputs.flatMap(\.cuts))
-        // Also without state: a later join may have borrowed the rows that have passed the node.
+        // This also applies to a node without state, because a later join may have borrowed the rows that have passed
+        // it.
         if cuts.contains(where: { $0.wasSeen(by: node.id) }) { return }
         if let cut { cuts.insert(cut) }
         let key: Key = Key(kind: node.kind, inputs: inputs.map(\.name))

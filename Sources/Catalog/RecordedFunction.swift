@@ -7,7 +7,7 @@ package struct RecordedFunction: Hashable, Sendable, Codable {
     package static let ownColumns: [String] = ["result", "error", "asked_at", "version"]
     /// The error of a row that waits for an answer. Its message is the question.
     package static let waiting: SQLState = SQLState("55W01")
-    /// What stands before the arguments in that message. It is a stored format.
+    /// The text before the arguments in the message of a ``waiting`` error. It is a stored format.
     package static let unanswered: String = " has no answer yet for "
 
     /// Answers of other versions do not count.

@@ -2,18 +2,20 @@
 // state again from the log. The compiler records this in `Relation.inheritance`. These helpers interpret that record.
 
 extension Relation {
-    /// Whether it is a view or a sink that begins with all the state of its former version, and with that version's rows.
+    /// Whether the relation is a view or a sink that begins with all the state of its former version, and with that
+    /// version's rows.
     package var inheritsAllState: Bool {
         schema == nil && node.map { inheritance?.operators[$0.rawValue] != nil } == true
     }
 
-    /// Whether it is a view whose operators could take over those of its former version without a copy.
+    /// Whether the relation is a view whose operators could take over those of its former version without a copy.
     package var canBorrow: Bool {
         guard inheritsAllState, kind != .sink, let successor: Inheritance = inheritance else { return false }
         return successor.conversions == nil && successor.limits == nil
     }
 
-    /// Whether it is a view of which only some operators begin with the state of former ones. The others are built from these.
+    /// Whether the relation is a view of which only some operators begin with the state of former ones. The others are
+    /// built from these.
     package var inheritsSomeState: Bool { schema == nil && inheritance != nil && !inheritsAllState }
 }
 

@@ -55,7 +55,7 @@ extension Relation {
         }
     }
 
-    /// Whether it keeps the rows of a query, so that other queries can scan them.
+    /// Whether the relation keeps the rows of a query, so that other queries can scan them.
     package var isQueryable: Bool {
         switch kind {
         case .materializedView, .expectation: true
@@ -63,7 +63,7 @@ extension Relation {
         }
     }
 
-    /// Whether it has no operators, and is bound anew wherever it is named.
+    /// Whether the relation has no operators, and is bound anew wherever it is named.
     package var isInlined: Bool {
         switch kind {
         case .view, .function, .type, .sequence: true
@@ -71,7 +71,7 @@ extension Relation {
         }
     }
 
-    /// Whether it has no rows, and everybody may use it.
+    /// Whether the relation has no rows, and everybody may use it.
     package var isDefinition: Bool {
         switch kind {
         case .function, .type: true
@@ -79,7 +79,7 @@ extension Relation {
         }
     }
 
-    /// Whether it follows the changes of its inputs.
+    /// Whether the relation follows the changes of its inputs.
     package var isMaintained: Bool { isQueryable || kind == .sink }
     package var isSequence: Bool { if case .sequence = kind { true } else { false } }
     package var isOwnedSequence: Bool { kind == .sequence(isOwned: true) }

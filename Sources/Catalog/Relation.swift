@@ -8,13 +8,13 @@ package struct Deployment: Hashable, Sendable, Codable {
     package var graph: Graph
     /// Whether a table leaves out the records that its topic has already. nil for no.
     package var beginsEmpty: Bool?
-    /// Whether its statement returns before the view has its rows. nil for no.
+    /// Whether the CREATE statement returns before the view has its rows. nil for no.
     package var isBackground: Bool?
     /// The table whose grants the new relation gets. The same change drops that table.
     package var succeeds: RelationID?
     /// For a table that an amendment replaces: what can differ in its views, by the nodes that they have now.
     package var partialBackfill: PartialBackfill?
-    /// What to tell the client of the statement. It is not stored.
+    /// The notice for the client of the statement. It is not stored.
     package var notice: String?
 
     private enum CodingKeys: String, CodingKey {
@@ -66,11 +66,12 @@ package struct Relation: Hashable, Sendable {
     package var passesStyleOn: Bool?
     /// The statement as the user wrote it. A new name replaces the relation's own.
     package var statement: String
-    /// Its place in the order of creation, which the control log's fold sets.
+    /// The relation's place in the order of creation, which the control log's fold sets.
     package var sequence: Int64
     /// For a table, the last deletion of its records. nil if there was none.
     package var cut: TrimPoint?
-    /// It may lack records up to this append time, because they were deleted before it was created. nil if it has all.
+    /// The relation may lack records up to this append time, because they were deleted before it was created. nil if it
+    /// has all.
     package var since: Int64?
     /// For a table with a retention: whether dead letters go with their records. nil for no.
     package var dropsDeadLetters: Bool?
@@ -80,7 +81,7 @@ package struct Relation: Hashable, Sendable {
     package var freshness: Int64?
     /// The role that may change it, and with whose rights it reads. nil stands for `admin`.
     package var owner: String?
-    /// For a sink that goes on where another one has stopped. nil if it is the first.
+    /// The former inputs of a sink that goes on where another sink has stopped. nil if the sink has no predecessor.
     package var history: SinkHistory?
     /// The commands that a sink or a source was given, or nil if there are none.
     package var orders: SinkOrders?
@@ -91,7 +92,7 @@ package struct Relation: Hashable, Sendable {
     package var constraints: [Constraint]?
     /// The relation's indexes in order of creation, or nil if it has none.
     package var indexes: [RelationIndex]?
-    /// nil unless it is the version of a release that does not serve.
+    /// Set if the relation is a version that a release keeps, but that does not serve.
     package var inactive: InactiveVersion?
 
     /// The keys of the plug-ins' items that its statement itself calls, sorted. nil if there are none.
@@ -112,7 +113,8 @@ package struct Relation: Hashable, Sendable {
 
     /// The expectations that keep rows of its inputs from it. nil if there are none.
     package var exclusions: [RelationID]?
-    /// For a materialized view or a sink. nil if a release before 0.7.0 has planned it, and no later one has checked it.
+    /// How far a materialized view or a sink was checked for known faults. nil if a release before 0.7.0 has planned
+    /// it, and no later one has checked it.
     package var review: FaultReview?
 
     package struct TrimPoint: Hashable, Sendable, Codable {
@@ -153,7 +155,7 @@ package struct Relation: Hashable, Sendable {
         namespace.map { String(decoding: name.utf8.dropFirst($0.utf8.count + 1), as: UTF8.self) } ?? name
     }
 
-    /// Whether it is a table's new version that an open transaction has made.
+    /// Whether the relation is a table's new version that an open transaction has made.
     package var isUncommittedVersion: Bool { sequence == 0 && schema != nil && inheritance != nil }
 
     /// The name by which other systems know the relation. The files of a sink, for example, are not renamed.

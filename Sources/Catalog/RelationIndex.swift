@@ -3,15 +3,16 @@
 package struct RelationIndex: Hashable, Sendable, Codable {
     /// The index's name without a schema. An index is always in the schema of its relation.
     package var name: String
-    /// Its order, over the relation's columns. Empty if it has expressions or another method than `btree` or `hash`.
+    /// The index's order, over the relation's columns. Empty if it has expressions or another method than `btree` or
+    /// `hash`.
     package var keys: [SortKey]
-    /// Whether it was created with UNIQUE.
+    /// Whether the index was created with UNIQUE.
     package var isUnique: Bool
-    /// Whether it has all columns of the relation's key. Only then are its values sure to be unique.
+    /// Whether the index has all columns of the relation's key. Only then are its values sure to be unique.
     package var coversKey: Bool
-    /// Whether shards keep it. They do not for a table without a key, or if it has no ``keys``.
+    /// Whether the shards build the index. They do not for a table without a key, or if the index has no ``keys``.
     package var isKept: Bool
-    /// As `pg_get_indexdef` prints what follows the relation's name, such as `USING btree (a, b DESC)`.
+    /// The text that `pg_get_indexdef` prints after the relation's name, such as `USING btree (a, b DESC)`.
     package var definition: String
     package var comment: String?
 
@@ -25,7 +26,7 @@ package struct RelationIndex: Hashable, Sendable, Codable {
 }
 
 extension Relation {
-    /// Whether shards have its rows: it is a materialized view, or a table with a key.
+    /// Whether shards hold the relation's rows, as they do for a materialized view and for a table with a key.
     package var hasShards: Bool { isQueryable || schema?.primaryKey.isEmpty == false }
 
     /// The indexes that shards keep. A UNIQUE constraint has one, too.

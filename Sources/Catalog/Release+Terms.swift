@@ -12,7 +12,7 @@ extension Release {
         private var isForced: Bool = false
         /// Statements about roles, grants and policies. They take effect with the switch.
         package var rights: [String] = []
-        /// Whether its relations have no other grants and policies than these.
+        /// Whether the release's relations have no other grants and policies than these.
         package var hasAllRights: Bool = false
         /// The statements about rights that a rollback runs instead of ``rights``.
         package var formerRights: [String] = []
@@ -21,7 +21,7 @@ extension Release {
         /// The effects that the release has found in the external systems of its sources and sinks. nil if there are
         /// none.
         package var findings: [Finding]?
-        /// Whether it only follows the other side of a source. nil means no.
+        /// Whether the release only follows a schema change in a source's external system. nil means no.
         package var followsSource: Bool?
         /// Where the release came from, for the history. It is nil if the client did not say.
         package var origin: Origin?
@@ -37,7 +37,8 @@ extension Release {
 
         var isOfStatement: Bool { isForced && !needsConsent }
 
-        /// What the user has said becomes of a relation or a column: its new name, or an empty text if it is dropped.
+        /// Returns what the user has decided for a relation or a column: its new name, or an empty text if it is
+        /// dropped.
         package func disposition(of name: String) -> String? {
             let start: String = "rename:\(name)="
             return accepted.last { $0.hasPrefix(start) }.map { String($0.dropFirst(start.count)) }
@@ -56,7 +57,7 @@ extension Release {
         package init() {}
     }
 
-    /// An effect that comes of another system.
+    /// An effect of the release that was found in an external system.
     package struct Finding: Hashable, Sendable, Codable {
         package var id: String
         package var text: String

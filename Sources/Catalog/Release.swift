@@ -41,14 +41,15 @@ package struct Release: Hashable, Sendable, Codable {
     }
 
     package struct Version: Hashable, Sendable, Codable {
-        /// nil for a sink. It is never inactive: each switch and each rollback creates it from its statement.
+        /// The version's id, or nil for a sink. A sink is never inactive: each switch and each rollback creates it from
+        /// its statement.
         package var id: RelationID?
         /// The kind of relation as its CREATE statement names it, such as `MATERIALIZED VIEW`.
         package var kind: String
-        /// Where it is while it serves.
+        /// The schema that the version is in while it serves.
         package var schema: String
         package var localName: String
-        /// It is empty once the release is over.
+        /// The version's CREATE statement. It is empty once the release is over.
         package var statement: String
         package var owner: String?
         /// The relation as it was, while it waits to be built again after an amendment. nil at all other times.
@@ -69,16 +70,16 @@ package struct Release: Hashable, Sendable, Codable {
 
     /// A rule of the gate, which is the check that a release must pass before its switch.
     package struct Rule: Hashable, Sendable, Codable {
-        /// nil for all relations that get a new version.
+        /// The relation that the rule is about. nil stands for all relations that get a new version.
         package var relation: String?
         /// If this is set, the rule counts only the rows that meet this condition.
         package var condition: String?
-        /// How many rows may differ, or how many of a hundred.
+        /// The number or the percentage of rows that may differ.
         package var limit: Double
         package var isPercent: Bool
         /// The rule as it was written.
         package var text: String
-        /// Whether it limits the violations of an expectation instead. nil for no.
+        /// Whether the rule limits the violations of an expectation instead. nil for no.
         package var isExpectation: Bool?
 
         package init(relation: String?, condition: String?, limit: Double, isPercent: Bool, text: String) {
@@ -128,7 +129,7 @@ package struct Release: Hashable, Sendable, Codable {
 
     package var number: Int
     package var state: State = .staged
-    /// The name of its file, or the first words of its statement.
+    /// The name of the release's file, or the first words of its statement.
     package var source: String
     /// A hash that tells whether the same text is released again.
     package var digest: String = ""
@@ -137,12 +138,12 @@ package struct Release: Hashable, Sendable, Codable {
     package var rules: [Rule] = []
     /// Statements for comments and indexes that the file gives to relations which stay. They run with the switch.
     package var additions: [String] = []
-    /// nil unless it is the release of a file or a project.
+    /// The release's terms. They may be nil unless it is the release of a file or a project.
     package var terms: Terms?
-    /// The pipeline file that it is, and the one that this replaces.
+    /// The pipeline file that the release comes from, and the file that this one replaces.
     package var file: File?
     package var formerFile: File?
-    /// Whether it switches as soon as it is built, even if its client has gone.
+    /// Whether the release switches as soon as it is built, even if its client has gone.
     package var isAutomatic: Bool = false
     /// Microseconds for which the other version runs on after a switch or a rollback.
     package var keep: Int64 = 0
@@ -151,7 +152,7 @@ package struct Release: Hashable, Sendable, Codable {
     package var staged: Act
     package var switched: Act?
     package var rolledBack: Act?
-    /// What else there is to say, such as why it was blocked.
+    /// A further remark, such as why the release was blocked.
     package var note: String?
     package var failure: Failure?
     /// The keys of the versions of plug-ins' functions that it has brought in, while it is rolled back. nil for none.
@@ -164,7 +165,7 @@ package struct Release: Hashable, Sendable, Codable {
         (self.number, self.source, self.staged) = (number, source, staged)
     }
 
-    /// Whether it waits for its switch.
+    /// Whether the release waits for its switch.
     package var isOpen: Bool { state == .staged || state == .blocked && isKept }
 
     /// Whether the version that does not serve waits to be built again.

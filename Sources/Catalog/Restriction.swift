@@ -61,7 +61,7 @@ package struct Restriction: Hashable, Sendable {
         return hasColumns && (rows == nil || other.rows != nil && meaning == other.meaning)
     }
 
-    /// Its conditions, and at least those facts of the session that they use.
+    /// A comparable form of the restriction: its conditions, and at least those facts of the session that they use.
     package var meaning: [String] {
         let groups: [[RowCondition]] = [rows?.any ?? [], rows?.all ?? []]
         let texts: [String] = groups.map { "\($0.map(\.textWithSettings).sorted())" }

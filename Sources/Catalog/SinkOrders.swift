@@ -6,7 +6,7 @@ package struct SinkOrders: Hashable, Sendable, Codable {
     package var skipped: String?
     /// For a source: the catalog's version when it was last told to begin again.
     package var resetAt: Int64?
-    /// For a source: the same for the last time that it was told to try again after it had stopped.
+    /// For a source: the catalog's version when it was last told to try again after it had stopped.
     package var retriedAt: Int64?
     /// For a source: the newest ``SchemaChange/token``s that a release has accepted.
     package var accepted: [String]?

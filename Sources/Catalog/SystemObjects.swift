@@ -38,7 +38,8 @@ package struct SystemSignature: Sendable {
     package static let keyPrefix: String = "pg_catalog."
 
     package let name: String
-    /// nil takes any value. Whole numbers arrive as `bigint`, and literals as text, so it fits a name or an OID.
+    /// The parameters' types, of which nil takes any value. Whole numbers then arrive as `bigint`, and literals as
+    /// text, so such a parameter fits a name or an OID.
     package let parameters: [DataType?]
     /// How many of the parameters a call must give.
     package let required: Int
@@ -55,7 +56,7 @@ extension Expression {
         return .call("\(SystemSignature.keyPrefix)\(name)(\(types))", operands, type: type)
     }
 
-    /// Whether it calls a function of ``SystemObjects``. Only the session's own node can compute it.
+    /// Whether the expression calls a function of ``SystemObjects``. Only the session's own node can compute it.
     package var callsSystem: Bool {
         if case .call(let key, _, _) = self, key.hasPrefix(SystemSignature.keyPrefix) { return true }
         return children.contains(where: \.callsSystem)

@@ -23,7 +23,7 @@ package struct TableRule: Hashable, Sendable {
 }
 
 extension Constraint {
-    /// Whether it is enforced. Only a foreign key can be `NOT ENFORCED`.
+    /// Whether the constraint is enforced. Only a foreign key can be `NOT ENFORCED`.
     package var isChecked: Bool { kind != .foreignKey || isEnforced == true }
 }
 

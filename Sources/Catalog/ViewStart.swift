@@ -19,7 +19,8 @@ package struct ViewStart: Hashable, Sendable, Codable {
         package var statement: String
         /// The names of the query's columns.
         package var columns: [String]
-        /// Each comes after its inputs, and its id is its index. The last one gives the result.
+        /// The steps of the plan. Each step comes after its inputs, and its id is its index. The last step gives the
+        /// result.
         package var steps: [GraphNode]
         /// The relations that the steps scan.
         package var inputs: [Input]

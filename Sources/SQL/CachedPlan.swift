@@ -7,7 +7,7 @@ internal import Synchronization
 /// valid only as long as these stay the same.
 package final class CachedPlan: Sendable {
     package struct Entry: Sendable {
-        /// nil if the statement must be bound with its values for each run.
+        /// The bound statement, or nil if the statement must be bound with its values for each run.
         package var bound: BoundStatement?
         /// The session's generation, a number that stands for everything that a plan depends on.
         package var generation: Int
@@ -69,10 +69,10 @@ extension ParsedStatement {
         }
     }
 
-    /// Whether it is a query, and neither an EXPLAIN of one nor a cursor or COPY over one.
+    /// Whether the statement is a query, and neither an EXPLAIN of one nor a cursor or COPY over one.
     package var isBareQuery: Bool { if case .query = syntax { transfer == nil } else { false } }
 
-    /// For `EXPLAIN EXECUTE`, what it executes.
+    /// The prepared statement and the arguments of an `EXPLAIN EXECUTE`. nil for other statements.
     package var explainedCall: (name: String, arguments: [ExpressionSyntax])? {
         if case .explain(.session(.execute(let name, let arguments)), _) = syntax { (name, arguments) } else { nil }
     }
@@ -97,7 +97,7 @@ extension ParsedStatement {
         return statement
     }
 
-    /// nil for statements that PostgreSQL's grammar has read.
+    /// The statement as Dataprism's own parser has read it. nil for statements that PostgreSQL's grammar has read.
     package var own: (any CustomStatement)? { if case .own(let own) = syntax { own } else { nil } }
 
     /// Runs `body`, which binds it, with its parameters and its style.

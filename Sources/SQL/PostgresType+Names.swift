@@ -54,7 +54,7 @@ extension Relation {
     /// PostgreSQL's first OID for the objects of users.
     package static let firstOID: Int = 16_384
 
-    /// Its OID, if the number in its id gives it one. Those from 2³⁰ on are for objects without a number.
+    /// The relation's OID, if the number in its id gives it one. Those from 2³⁰ on are for objects without a number.
     package var numberedOID: UInt32? {
         guard hasNumber, let number: Int = id.rawValue.split(separator: "#").last.flatMap({ Int($0) }) else {
             return nil

@@ -82,7 +82,7 @@ extension DataType {
 extension TypeModifier {
     var recordFields: [RecordField]? { if case .record(let fields) = self { fields } else { nil } }
 
-    /// nil unless it makes a type of its own.
+    /// The PostgreSQL type that the modifier stands for. nil unless the modifier makes a type of its own.
     package var postgresType: PostgresType? {
         switch self {
         case .enumeration(let own): PostgresType(own)

@@ -4,7 +4,7 @@ internal import Dataflow
 /// tree directly, so no name or value is ever read as SQL. Only ``condition`` is parsed.
 package struct RowQuery: Sendable {
     package var relation: String
-    /// Empty means all columns.
+    /// The columns to return. Empty means all columns.
     package var columns: [String] = []
     /// The values that these columns must have, as text.
     package var values: [(column: String, value: String)] = []

@@ -7,7 +7,7 @@ package import Dataflow
 package struct ParsedStatement: Sendable {
     /// The statement as typed, without the text around it.
     package let text: String
-    /// Where it begins in the user's text: characters, counted from 1.
+    /// Where the statement begins in the user's text: characters, counted from 1.
     package let position: Int
     var syntax: StatementSyntax
     let map: SourceMap
@@ -23,13 +23,13 @@ package struct ParsedStatement: Sendable {
     /// Set for the statements of cursors and for COPY.
     package var transfer: Transfer?
 
-    /// Its request to the session. nil for statements that must be bound.
+    /// The statement's request to the session. nil for statements that must be bound.
     package var command: SessionCommand? {
         if case .session(let command) = syntax { return command }
         return nil
     }
 
-    /// Whether it only reads rows.
+    /// Whether the statement only reads rows.
     package var isQuery: Bool {
         switch syntax {
         case .query, .explain(.query, _): true
@@ -37,7 +37,7 @@ package struct ParsedStatement: Sendable {
         }
     }
 
-    /// Whether it changes rows.
+    /// Whether the statement changes rows.
     package var isWrite: Bool { if case .write = syntax { true } else { false } }
 
     /// The name in a SHOW statement.

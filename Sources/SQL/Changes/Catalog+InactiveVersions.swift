@@ -31,7 +31,7 @@ extension Catalog {
         return name
     }
 
-    /// Whether it is inactive, and no release waits to switch to it.
+    /// Whether the relation is inactive, and no release waits to switch to it.
     func isFormerVersion(_ id: RelationID) -> Bool {
         guard let role: InactiveVersion.Role = self[id]?.inactive?.role else { return false }
         return role == .previous || !releases.open.contains { $0.ids.contains(id) }

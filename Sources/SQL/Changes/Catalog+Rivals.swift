@@ -10,7 +10,8 @@ extension Release {
         state == .switched ? (member.old, member.new) : (member.new, member.old)
     }
 
-    /// Whether it changes no logic, as for an amendment or a whole replay. Its old versions may give their state away.
+    /// Whether the release changes no logic, as for an amendment or a whole replay. Its old versions may give their
+    /// state away.
     package var onlyRebuilds: Bool {
         keep == 0 && members.contains { $0.change == .rebuilt }
             && members.allSatisfy { $0.change == .rebuilt || $0.change == .follows }
@@ -32,7 +33,7 @@ extension Release {
 }
 
 extension JobRecord {
-    /// Whether it changes relations, and is soon over by itself.
+    /// Whether the job changes relations, and is soon over by itself.
     package var isRunning: Bool { release?.isRunning == true || replay?.state == .replaying }
 
     private var names: Set<String> { Set(members.flatMap { [$0.old?.name, $0.new?.name] }.compactMap { $0 }) }
@@ -48,7 +49,7 @@ extension JobRecord {
         return other.members.contains { member in
             let (version, serving): (Release.Version?, Release.Version?) =
                 other.release?.sides(of: member) ?? (member.new, nil)
-            // It may have been renamed since.
+            // The version is also compared by its id, because it may have been renamed since.
             if serving?.id.map(own.contains) == true { return true }
             let relation: Relation? = version?.outdated ?? version?.id.flatMap { catalog[$0] }
             return member.change != .renamed && relation?.dependencies.contains(where: own.contains) == true
@@ -58,7 +59,7 @@ extension JobRecord {
 
 /// Several releases may be under way at once. Only those that overlap have to give way to each other.
 extension Catalog {
-    /// So many releases may be staged at once, and so many may keep their other versions after a switch.
+    /// The most releases that may be staged at once, and the most that may keep their other versions after a switch.
     package static let keptReleasesMax: Int = 40
 
     /// The kept releases that give way when this one switches or is rolled back.
@@ -169,7 +170,7 @@ extension Release {
 }
 
 extension Catalog {
-    /// What to tell the client about the releases that give way to its own.
+    /// Returns the notices for the client about the releases that give way to this one.
     package func dispositions(ofRivalsOf release: Release) -> [String] {
         rivals(of: release).filter { !$0.yields }.compactMap { other in
             let loss: String = other.state == .switched ? "can no longer be rolled back" : "must be staged again"

@@ -13,7 +13,8 @@ extension Catalog {
             return operations
         }
         var (catalog, all): (Catalog, [CatalogOperation]) = (self, [])
-        // What a release does to its versions, and to foreign keys that name them, is meant for one of them.
+        // An operation by which a release changes its own versions, or foreign keys that name them, is meant for just
+        // one version.
         let first: Int = operations.lastIndex { if case .job(.release) = $0 { true } else { false } } ?? -1
         var released: Set<RelationID> = []
         for case .job(.release(let release)) in operations { released.formUnion(release.ids) }
@@ -100,7 +101,7 @@ extension CatalogOperation {
 }
 
 extension Constraint {
-    /// The same constraint of another version. nil if that lacks a column.
+    /// Returns the constraint as it applies to the version `new`, or nil if that version lacks a column.
     func moved(from old: Relation, to new: Relation) -> Constraint? {
         let names: [String: String] = old.columnNames(in: new)
         func moved(_ places: [Int]) -> [Int]? {

@@ -79,7 +79,7 @@ extension [ReleaseEffect] {
         return Set(blocked.flatMap { $0.alternatives ?? [$0.id] }).sorted().joined(separator: ",")
     }
 
-    /// How to go on with a release or a rollback. nil if nothing is blocked.
+    /// The hint that tells the user how to go on with a blocked release or rollback. nil if nothing is blocked.
     package var consentHint: String? {
         blockedIDs.map { ids in
             let way: String =

@@ -188,7 +188,7 @@ extension DefinitionSyntax {
 }
 
 extension Catalog {
-    /// What the connectors of tables newly have to say about the options that these operations give them.
+    /// Returns the connectors' new notices about the options that these operations give their tables.
     package func notices(ofOptionsIn operations: [CatalogOperation], _ connectors: [ConnectorDescription]) -> [String] {
         operations.compactMap { operation in
             guard case .setOptions(let id, let options, _) = operation, let old: TableSchema = self[id]?.schema,

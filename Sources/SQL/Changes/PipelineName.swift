@@ -21,7 +21,7 @@ package struct PipelineName: Sendable {
         self.init(parts.first.map(String.init) ?? stored, folder: parts.dropFirst().first.map(String.init))
     }
 
-    /// As in ``Release/File/name``.
+    /// The name in the form that ``Release/File/name`` stores.
     package var stored: String { folder.map { "\(name)\n\($0)" } ?? name }
 
     package var isProject: Bool { name.hasPrefix(Self.projectMark) && !name.contains(".") }

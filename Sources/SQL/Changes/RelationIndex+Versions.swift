@@ -9,7 +9,7 @@ extension RelationIndex {
         guard !new.isInlined else { return nil }
         var index: RelationIndex = self
         let names: [String: String] = old.columnNames(in: new)
-        // Its expressions and its WHERE name columns, too.
+        // The index's expressions and its WHERE name columns, too.
         let expressions = RowExpression(index: definition)
         let lost: Set<String> = expressions.columns.intersection(old.columns.map(\.name)).filter { names[$0] == nil }
         guard new.schema == nil || lost.isSubset(of: new.columns.map(\.name)) else { return nil }

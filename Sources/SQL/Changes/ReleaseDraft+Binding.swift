@@ -4,7 +4,7 @@ package import Dataflow
 // and settings, and its errors point into the text that the user has written.
 
 extension ReleaseDraft.Statement {
-    /// nil if it creates no relation.
+    /// The kind of relation that the statement creates, or nil if it creates none.
     package var kind: DefinitionKind? { CreateHeader(text)?.kind }
 
     package var isExclusion: Bool { excludedName != nil }

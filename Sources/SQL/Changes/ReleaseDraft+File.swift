@@ -87,7 +87,7 @@ extension ReleaseDraft {
 }
 
 extension ParsedStatement {
-    /// Whether it is one of ``Release/Terms/rights``.
+    /// Whether the statement is one of ``Release/Terms/rights``.
     package var isAboutRights: Bool {
         get throws(SQLError) {
             let words: [String] = words(32)

@@ -12,9 +12,10 @@ package struct ReleaseDraft: StatementAction {
         /// How its names and times are read. nil for the search path `public`, and for the old version's style.
         package var searchPath: [String]?
         package var style: TextStyle?
-        /// Where it begins in the user's text, so that errors can point there. nil if nobody has typed it.
+        /// Where the statement begins in the user's text, so that errors can point there. nil if nobody has typed it.
         package var position: Int?
-        /// Whether it only keeps its relation's meaning while an input changes. That needs no right on the relation.
+        /// Whether the statement only keeps its relation's meaning while an input changes. That needs no right on the
+        /// relation.
         package var follows: Bool = false
         /// For a view's version that is built again, the starts that it had. With nil, those of the old version count.
         package var starts: [ViewStart]?
@@ -37,13 +38,13 @@ package struct ReleaseDraft: StatementAction {
     package var checks: [Check] = []
     /// Tables that would misread the rows that their transaction has written so far.
     package var rereads: [RelationID] = []
-    /// What `SHOW RELEASES` says that it is, and what the audit log has. Put no values of rows into it.
+    /// The description of the release in `SHOW RELEASES` and in the audit log. Put no values of rows into it.
     package var source: String
     /// The answer of its statement, such as `ALTER TABLE`.
     package var tag: String
     /// The CREATE statements. A statement that says the same as its old version is no change.
     package var statements: [Statement] = []
-    /// These get a new version even if their statements are the same.
+    /// The relations that get a new version even if their statements are the same.
     package var rebuilt: Set<RelationID> = []
     /// The relations to drop. Their readers must be dropped too, or have a statement that no longer reads them.
     package var dropped: Set<RelationID> = []
@@ -62,16 +63,17 @@ package struct ReleaseDraft: StatementAction {
     package var accepted: [String] = []
     /// For a pipeline file: the ids of the effects that its settings accept. See ``Release/File/spentIDs``.
     package var acceptedOnce: [String] = []
-    /// Where the views begin for which `from-now` is accepted. nil until the node has looked.
+    /// The log position at which the views begin for which `from-now` is accepted. nil until the node has determined
+    /// it.
     @Indirect package var startPoint: StartPoint?
     /// For a pipeline file: whether it may take relations from other projects.
     package var takesOver: Bool = false
     package var terms: Release.Terms?
-    /// Those of ``Release/Terms/rights``, with their places.
+    /// The statements of ``Release/Terms/rights``, with their positions in the text.
     package var rights: [ParsedStatement] = []
     /// If it is a developer's copy of a project, its schema.
     package var copySchema: String?
-    /// Whether it needs no staging if it only adds relations.
+    /// Whether the release needs no staging if it only adds relations.
     package var addsAtOnce: Bool = true
 
     /// For versions that are built again: their release, and where and how they are inactive.
@@ -83,7 +85,7 @@ package struct ReleaseDraft: StatementAction {
     package var file: String?
     /// The statements whose columns come from their sources, by their places.
     package var lackingColumns: [Int: ParsedStatement] = [:]
-    /// Its `CREATE SOURCES` and `CREATE SINKS`. Only a node can say which statements they stand for.
+    /// The draft's `CREATE SOURCES` and `CREATE SINKS`. Only a node can say which statements they stand for.
     package var families: [any CustomStatement] = []
     /// By table, the columns that are dropped and not renamed, and those whose old values become NULL if they do not fit.
     package var droppedColumns: [RelationID: [String]] = [:]

@@ -5,7 +5,7 @@ package struct ReleaseEffect: Hashable, Sendable, Codable {
         case harmless, accepted, blocked
     }
 
-    /// What a user names to accept it, such as `drop:orders.email`.
+    /// The id that a user names to accept the effect, such as `drop:orders.email`.
     package let id: String
     package var text: String
     package var verdict: Verdict

@@ -23,7 +23,7 @@ package enum StatementOrder {
             }
             places[header.name.text, default: []].append(place)
         }
-        // For each statement, those that it names, and whether it certainly means them.
+        // For each statement, the statements whose relations it names, and whether it certainly means these relations.
         var needs: [[Int: Bool]] = statements.map { statement in
             var found: [Int: Bool] = [:]
             for mention in DefinitionSyntax(statement.text)?.mentions ?? [] {
@@ -75,6 +75,6 @@ extension ParsedStatement {
     /// The full name of the relation that it creates. That of a function has its parameters' types.
     package var createdName: String? { CreateHeader(text)?.name.text }
 
-    /// Whether it creates a schema or a connection.
+    /// Whether the statement creates a schema or a connection.
     var isPrelude: Bool { [["create", "schema"], ["create", "connection"]].contains(words(2)) }
 }

@@ -176,7 +176,7 @@ struct ColumnEditor {
         }
     }
 
-    /// What stands behind the name of a read, up to the end of its alias. nil if the alias stands elsewhere.
+    /// Returns the range after the name of a read, up to the end of its alias. nil if the alias stands elsewhere.
     private func rangeOfAlias(of read: References.Read) -> Range<Int>? {
         let start: Int = read.range.upperBound
         guard case .item(let alias?) = read.position else { return start..<start }

@@ -3,7 +3,7 @@ internal import Dataflow
 /// Rewrites the statements of views, functions, expectations and alerts when a table that they read gets other columns.
 /// As in PostgreSQL, each reader goes on with the same columns, and its results keep their names.
 extension Relation {
-    /// Whether its query depends on the column of a table with this index.
+    /// Whether the relation's query depends on the column of a table with this index.
     func uses(column index: Int, of table: Relation, in catalog: Catalog) -> Bool {
         // An alert that fails already has nothing to lose. A view that cannot be bound here might use any column.
         guard let definition: Definition = presentDefinition(in: catalog) else { return alert == nil }
@@ -39,7 +39,7 @@ extension Relation {
         return edited.text == syntax.sourceOfNames.text ? nil : syntax.statement(withEditedNames: edited.text)
     }
 
-    /// Its statement with the present names, bound as a release would bind it.
+    /// The relation's statement with the present names, bound as a release would bind it.
     private func presentDefinition(in catalog: Catalog) -> Definition? {
         let own: Catalog = catalog.forNextVersion(of: self)
         do throws(Failure) {

@@ -232,7 +232,7 @@ extension SQLText {
 }
 
 extension Relation {
-    /// Whether it is a table or a materialized view with `WITH (…)`.
+    /// Whether the relation is a table or a materialized view with `WITH (…)`.
     package var hasOptions: Bool {
         guard schema != nil && alert == nil || isQueryable && expectation == nil else { return false }
         return memory != nil || freshness != nil || DefinitionSyntax(statement)?.options.isEmpty == false

@@ -8,7 +8,7 @@ extension DefinitionSyntax {
         return function.quotedBody.map { ($0.range, $0.start, function.source) }
     }
 
-    /// Whether it is a function with OUT parameters or `RETURNS TABLE`.
+    /// Whether the statement is a function with OUT parameters or `RETURNS TABLE`.
     var declaresResultColumns: Bool {
         if case .function(let function) = body { !function.outputs.isEmpty } else { false }
     }

@@ -19,7 +19,8 @@ package struct DefinitionSyntax {
     let source: SourceText
     let body: Body
 
-    /// nil if the statement defines nothing, or has a syntax error. Whoever compiles it reports that error.
+    /// Returns nil if the statement defines nothing, or has a syntax error. That error is reported when the statement
+    /// is compiled.
     package init?(_ statement: String) {
         do throws(Failure) { self = try DeepStack.run { () throws(Failure) in try Self(parsing: statement) } } catch {
             return nil
@@ -59,7 +60,7 @@ package struct DefinitionSyntax {
     /// The columns that a table declares itself. Empty for other kinds.
     package var columnNames: [String] { table?.columns.map(\.name) ?? [] }
 
-    /// Whether it is a table that takes columns from another one with `LIKE`.
+    /// Whether the statement creates a table that takes columns from another table with `LIKE`.
     package var hasLike: Bool { table?.likes.isEmpty == false }
 
     /// The query whose rows the relation has or watches.

@@ -38,9 +38,9 @@ struct References {
     struct Column {
         /// The alias or name of its element of FROM. nil if there is none.
         let table: String?
-        /// Its name in the query. An alias may have replaced the one that it has in its relation.
+        /// The column's name in the query. An alias may have replaced the one that it has in its relation.
         let name: String
-        /// nil for a column that the query computes itself, as in a sub-query.
+        /// The relation's column behind this one. nil for a column that the query computes itself, as in a sub-query.
         let origin: ColumnOrigin?
     }
 

@@ -5,7 +5,7 @@ package import Dataflow
 package struct RelationChange {
     struct Column {
         let name: String
-        /// Its index before the change. nil for a column that is added.
+        /// The column's index before the change. nil for a column that is added.
         let oldIndex: Int?
     }
 

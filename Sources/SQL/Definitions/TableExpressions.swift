@@ -95,7 +95,7 @@ struct TableExpressions {
         return edits
     }
 
-    /// nil if it cannot be bound on its own, as `nextval(…)` cannot.
+    /// Returns the bound expression, or nil if it cannot be bound on its own, as `nextval(…)` cannot.
     private func value(of syntax: ExpressionSyntax, _ owner: Owner, under style: TextStyle) -> Expression? {
         do throws(Failure) { return try style.apply { () throws(Failure) in try bind(syntax, owner) } } catch {
             return nil

@@ -5,7 +5,7 @@ package import Dataflow
 
 /// How the new version of a view shows more than the old one.
 package enum Widening: Sendable {
-    /// It may have rows, or values of rows, that the old version's conditions keep out.
+    /// The new version may have rows, or values of rows, that the old version's conditions keep out.
     case rows
     /// One of its columns tells more about a column of a table, such as `people.salary`, than the old version did.
     case values(column: String, origin: String)
@@ -171,7 +171,7 @@ package struct ViewExposure {
         return true
     }
 
-    /// nil if one of the condition's reads was left out.
+    /// Returns the condition over the substituted reads, or nil if one of its reads was left out.
     private mutating func substituted(_ condition: Int, _ substitutes: [Int: Int]) -> Int? {
         guard provenance.reads[condition].allSatisfy({ substitutes[$0] != nil }) else { return nil }
         return provenance.term(condition, over: substitutes)

@@ -4,13 +4,14 @@ package import Dataflow
 /// computed again from the log. A new operator can take the state of its *equivalent*, a former operator that gives the
 /// same rows and keeps the same state. Such a new operator is called a *successor*.
 extension Deployment {
-    /// Whether it has the same plan as the former version, over versions of the same tables.
+    /// Whether the deployment has the same plan as the former version, over versions of the same tables.
     package func hasPlan(of old: Relation, _ catalog: Catalog) -> Bool {
         guard let own: OperatorID = relation.node, let former: OperatorID = old.node else { return false }
         return OperatorEquivalence(of: own, after: former, added: graph.nodes, catalog).isSamePlan(own, as: former)
     }
 
-    /// For a view: the state of all operators that have equivalents, as far as its build can use that. nil if there is none.
+    /// Returns the state that a view takes over: that of all operators which have equivalents, as far as the view's
+    /// build can use it. nil if there is none.
     func inheritance(from given: Relation, _ catalog: Catalog) -> Inheritance? {
         // A version of the same transaction never runs.
         guard let old: Relation = given.sequence == 0 ? given.inheritance.flatMap({ catalog[$0.from] }) : given,
@@ -33,7 +34,8 @@ extension Deployment {
         return nil
     }
 
-    /// For a sink that follows another one: all of its state, if both get the same rows. Otherwise nil.
+    /// Returns the state that a sink takes over from the sink that it follows: all of it if both get the same rows, and
+    /// otherwise nil.
     package func inheritance(fromSink old: Relation, _ catalog: Catalog) -> Inheritance? {
         guard let input: SinkInput = relation.history?.inputs.last, input.sequence == old.sequence,
             let own: OperatorID = relation.node, let former: OperatorID = old.node,
@@ -83,7 +85,7 @@ extension Deployment {
 }
 
 extension OperatorKind {
-    /// Whether it gives rows only while a table's records are read.
+    /// Whether the operator gives rows only while a table's records are read.
     fileprivate var needsRecords: Bool {
         switch self {
         case .records, .watermark: true

@@ -4,7 +4,8 @@ internal import Dataflow
 /// retention has deleted the records of the join's other side, the former join's state still has these rows, and can
 /// give them to the new join (``ImportPlan``).
 extension Deployment {
-    /// The same view, whose joins read the filters and projections of the former version's joins. nil if none can.
+    /// Returns the view with joins that read the filters and projections of the former version's joins. nil if no join
+    /// can.
     func borrowingJoinInputs(from old: Relation, _ catalog: Catalog) -> Deployment? {
         guard catalog.tables(under: relation).contains(where: { $0.getsAnotherKey(in: catalog) }) else { return nil }
         let own: [OperatorID: GraphNode] = Dictionary(uniqueKeysWithValues: graph.nodes.map { ($0.id, $0) })
@@ -58,7 +59,7 @@ extension OperatorKind {
 }
 
 extension TableSchema {
-    /// Whether it is a version that is being compiled, with another key than the one before.
+    /// Whether the table is a version that is being compiled, with another key than the one before.
     fileprivate func getsAnotherKey(in catalog: Catalog) -> Bool {
         guard catalog[id]?.sequence == 0, let lineage, let former: TableSchema = catalog[lineage.predecessor]?.schema
         else { return false }

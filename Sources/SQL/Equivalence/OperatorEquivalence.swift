@@ -73,7 +73,7 @@ package struct OperatorEquivalence {
     /// The new operator whose equivalent is this one.
     func successor(of formerID: OperatorID) -> OperatorID? { new.first { equivalents[$0.id]?.id == formerID }?.id }
 
-    /// What these operators must heed to take the state of their equivalents.
+    /// Returns the terms that these operators must meet to take the state of their equivalents.
     func terms(for successors: [GraphNode]) -> EquivalenceTerms {
         var terms = EquivalenceTerms()
         for successor in successors {
@@ -258,7 +258,7 @@ extension OperatorKind {
         if case .expand = self { true } else { expressions.contains(where: \.mayFail) }
     }
 
-    /// Whether it is the last operator of a view or a sink.
+    /// Whether the operator is the last operator of a view or a sink.
     fileprivate var isOutput: Bool {
         switch self {
         case .view, .sink: true

@@ -7,7 +7,7 @@ internal import Dataflow
 /// For each column of a new operator's rows, the column of a former operator that has the same values. Without their other
 /// columns, both operators give the same rows, on the same workers.
 struct ColumnMatch: Equatable {
-    /// nil for a column that the former operator lacks.
+    /// The former column for each new column. nil for a column that the former operator lacks.
     var origins: [Int?]
     /// How many columns the former operator has.
     var formerWidth: Int
@@ -33,7 +33,7 @@ struct ColumnMatch: Equatable {
             origins + other.origins.map { $0.map { $0 + formerWidth } }, formerWidth: formerWidth + other.formerWidth)
     }
 
-    /// Without the last columns of both sides, which must match each other.
+    /// Returns the match without the last columns of both sides, which must match each other.
     func droppingLast(_ count: Int) -> ColumnMatch {
         ColumnMatch(origins.dropLast(count), formerWidth: formerWidth - count)
     }
@@ -45,7 +45,7 @@ struct ColumnMatch: Equatable {
 /// No switch in this file has a default, so a new kind of operator does not compile before it has its rule.
 extension OperatorKind {
     enum Inheritable {
-        /// It keeps nothing from one epoch to the next.
+        /// The operator keeps nothing from one epoch to the next.
         case nothing
         /// All of the former operator's state, if both do the same with the same input columns.
         case wholeState
@@ -67,7 +67,7 @@ extension OperatorKind {
         }
     }
 
-    /// The same logic over other tables, as a part of another relation.
+    /// Returns the same operator over other tables, as a part of another relation.
     func moved(toTables table: (RelationID) -> RelationID, of owner: RelationID) -> OperatorKind {
         func move(_ expiry: inout Expiry?) {
             if let sources: [RelationID] = expiry?.sources { expiry?.sources = sources.map(table).sorted() }

@@ -106,7 +106,7 @@ extension Relation {
         return ["\(schema?.topic ?? "") \(own.version)\(isBatch ? " batch" : "")": String(hash, radix: 16)]
     }
 
-    /// What stands before the arguments in the error of a row that waits. It is a stored format.
+    /// The text before the arguments in the error of a row that waits. It is a stored format.
     package var questionPrefix: String {
         "\(schema?.topic ?? name) version \(recorded?.version ?? 0)\(RecordedFunction.unanswered)"
     }

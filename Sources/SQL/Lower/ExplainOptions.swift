@@ -16,7 +16,7 @@ package struct ExplainOptions: Sendable {
     var allowsSharing: Bool = true
     var format: Format = .text
 
-    /// These are accepted, and add nothing to a plan here.
+    /// The options that are accepted, but add nothing to a plan here.
     private static let idle: Set<String> = ["verbose", "settings", "buffers", "wal", "timing", "summary"]
 
     init(_ parser: inout StatementParser) throws(Failure) {

@@ -14,7 +14,7 @@ enum IntervalJoin {
         for conjunct in condition?.conjuncts ?? [] {
             // A join for failed rows must free its state as early as the join that it stands beside.
             let bounds: [TimeBound] = TimeBound.all(in: conjunct.withoutMayHold)
-            // Its errors count also for pairs that only later bounds rule out.
+            // The errors of this condition count also for pairs that only later bounds rule out.
             if bounds.isEmpty, conjunct.mayFail { break }
             for bound in bounds {
                 let isLeftLater: Bool = bound.later < width

@@ -10,14 +10,15 @@ struct JoinTree {
         /// The key of a table, which is then read as it is. Empty for other rows.
         var tableKey: [Int] = []
         var table: RelationID?
-        /// Set if a left join may leave it out: its unique key, and the values of another input that name it.
+        /// Set if a left join may leave the input out. It has the input's unique key, and the values of another input
+        /// that equal this key.
         var parent: [(value: Expression, column: Int)]?
 
         var columns: Range<Int> { first..<first + rows.types.count }
         var keys: [[Int]] { rows.keys.map { $0.map { $0 + first } } }
     }
 
-    /// The same rows, by joins of two sides.
+    /// The same rows, computed by ordinary joins of two sides.
     var plain: Lowered
     var outputs: [Expression]
     private(set) var inputs: [Input]

@@ -41,7 +41,7 @@ struct Lowered {
         var time: Int
         var expiry: Expiry
 
-        /// The same after columns have moved. nil if one is lost.
+        /// Returns the sessions after columns have moved. nil if one of their columns is lost.
         func moved(_ place: (Int) -> Int?) -> Sessions? {
             let partition = partitionBy.compactMap(place)
             guard partition.count == partitionBy.count, let start = place(start), let time = place(time) else {
@@ -133,7 +133,7 @@ package struct RowClaims: Sendable {
 }
 
 extension SQLCompiler {
-    /// For the operators that `CREATE MATERIALIZED VIEW` gives. Empty for other statements.
+    /// Returns the claims about the operators that `CREATE MATERIALIZED VIEW` gives. Empty for other statements.
     package static func claims(of statement: ParsedStatement, catalog: Catalog) throws(Failure) -> [OperatorID:
         RowClaims]
     {

@@ -205,7 +205,8 @@ extension Lowering {
         return windows
     }
 
-    /// Each way in which a column is read gets a copy of it, so that each can be combined in its own way.
+    /// Aggregates over the windows with rows that are combined by pane. A column gets a copy for each way in which it
+    /// is read, so that each copy can be combined in its own way.
     private func combined(_ windows: OverlappingWindows, _ groupBy: [Int], _ calls: [AggregateCall]) throws(Failure)
         -> Lowered
     {

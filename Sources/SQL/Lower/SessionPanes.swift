@@ -13,7 +13,7 @@ enum SessionPanes {
         var columns: [Int]
     }
 
-    /// nil if the plan has another form.
+    /// Returns the parts of a plan that gives rows their sessions, or nil if the plan has another form.
     static func parts(of plan: Plan) -> Parts? {
         guard case (.analytic(let input, .session(let session)), let expressions)? = SessionGroups.parts(plan),
             !session.emitsEnd
@@ -23,7 +23,8 @@ enum SessionPanes {
         return columns.count == expressions.count ? Parts(input: input, session: session, columns: columns) : nil
     }
 
-    /// How rows of a pane may be combined, over the input's columns. nil if they may not. Their time is the lowest one.
+    /// Returns how the rows of a pane may be combined, over the input's columns, or nil if they may not. The combined
+    /// row has the lowest of their times.
     static func combine(_ parts: Parts, _ groupBy: [Int], _ calls: [AggregateCall]) -> OperatorKind.Combine? {
         let inputTypes = parts.input.types
         let types = parts.columns.map { $0 < inputTypes.count ? inputTypes[$0] : inputTypes[parts.session.time] }

@@ -5,7 +5,7 @@ internal import Dataflow
 /// A pair belongs to the first alternative that is true for it. A left row without a partner has none in any of these
 /// joins.
 enum AlternativeJoin {
-    /// How many alternatives are allowed. Each keeps both sides again.
+    /// The most alternatives that are allowed, because the join of each one stores both sides again.
     private static let alternativesMax = 8
 
     /// Returns the rewritten join, or nil if its condition has no such `OR`.

@@ -151,7 +151,7 @@ extension Plan {
         }
     }
 
-    /// Whether it is a top-n with an order of its own.
+    /// Whether the plan is a top-n with an order of its own.
     fileprivate var isSortedTop: Bool {
         switch self {
         case .topN(_, _, let orderBy, _, _): !orderBy.isEmpty

@@ -199,7 +199,7 @@ extension Expression {
         return number > 0 && number.isFinite
     }
 
-    /// Whether it is an interval that has the same length at all times.
+    /// Whether the expression is an interval that has the same length at all times.
     fileprivate func isOfFixedLength(hasDays: Bool) -> Bool {
         if case .interval(let length) = literalValue { return length.months == 0 && (hasDays || length.days == 0) }
         guard case .call(let key, let operands, .interval) = self else { return false }

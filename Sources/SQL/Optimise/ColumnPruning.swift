@@ -20,7 +20,7 @@ enum ColumnPruning {
         switch plan {
         case .leaf, .values, .cross: return (plan, identity(plan))
         case .shared(let input, _):
-            // All its readers need the same columns, so that it stays one plan.
+            // All readers of a shared plan must get the same columns, so that it stays one plan.
             return (.shared(narrowed(input, Array(input.types.indices))), identity(plan))
         case .filter(let input, let condition):
             let (pruned, place) = prune(input, needed.union(condition.columnsUsed))

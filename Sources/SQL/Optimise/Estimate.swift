@@ -10,7 +10,7 @@ struct Estimate {
     /// A sample of the plan's rows. It is kept only through filters and projections.
     private var sample: Delta?
 
-    /// nil if a relation has no statistics.
+    /// Returns nil if a relation has no statistics.
     init?(_ plan: Plan, _ statistics: (RelationID) -> RowStatistics?) {
         let inputs: [Estimate] = plan.inputs.compactMap { Estimate($0, statistics) }
         guard inputs.count == plan.inputs.count else { return nil }

@@ -91,7 +91,7 @@ extension Plan {
 }
 
 extension Expression {
-    /// Whether it only compares columns and constants. An error would tell something about a hidden row.
+    /// Whether the expression only compares columns and constants. An error would tell something about a hidden row.
     fileprivate var onlyCompares: Bool {
         switch self {
         case .column, .literal: true

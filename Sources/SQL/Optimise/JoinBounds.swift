@@ -46,7 +46,7 @@ enum JoinBounds {
         Set(part.columnsUsed.map { $0 < width }).count == 2 && !part.readsClock && !part.isVolatile
     }
 
-    /// Whether it is an inequality that can fail only by an overflow of a sum, as in `a.x <= b.x + 1`.
+    /// Whether the condition is an inequality that can fail only by an overflow of a sum, as in `a.x <= b.x + 1`.
     private static func isLimit(_ condition: Expression) -> Bool {
         func isSum(_ value: Expression) -> Bool {
             guard case .call(let key, let operands, _) = value, ["+", "-"].contains(key.functionName) else {
@@ -57,7 +57,7 @@ enum JoinBounds {
         return condition.inequality != nil && condition.children.allSatisfy(isSum)
     }
 
-    /// Empty if the condition has no bounds, or is in normal form already.
+    /// Returns a condition's bounds in normal form. Empty if the condition has no bounds, or is in normal form already.
     private static func bounds(of condition: Expression, over pairs: Plan, width: Int) -> [Expression] {
         func readsBothSides(_ part: Expression) -> Bool { isBetweenSides(part, width: width) }
         guard readsBothSides(condition) else { return [] }

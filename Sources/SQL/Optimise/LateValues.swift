@@ -104,6 +104,6 @@ struct LateValues {
 }
 
 extension Expression {
-    /// Whether it is of a type whose values may be long and have parts.
+    /// Whether the expression is of a type whose values may be long and have parts.
     fileprivate var isDocument: Bool { [.jsonb, .json, .bytea].contains(type) || type.element != nil }
 }

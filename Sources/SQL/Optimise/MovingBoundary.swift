@@ -45,7 +45,7 @@ enum MovingBoundary {
     /// and each infinite time by the written condition.
     private struct Parts {
         private(set) var ofPairs: [Expression] = []
-        /// Over the columns of one side.
+        /// The conditions that are checked for the rows of one side, over that side's columns.
         private(set) var ofLeft: [Expression] = []
         private(set) var ofRight: [Expression] = []
 

@@ -106,7 +106,8 @@ enum NearestRow {
     /// The value that a condition compares a column with, and how that value compares with the column.
     private typealias Limit = (comparison: OperatorKind.AsOf.Comparison, limit: Expression)
 
-    /// nil unless the column stands alone on its side of an inequality.
+    /// Returns the limit that a condition sets for a column. nil unless the column stands alone on its side of an
+    /// inequality.
     private static func limit(of time: Int, in condition: Expression) -> Limit? {
         guard let (less, more, isStrict) = condition.inequality, less.type == more.type else { return nil }
         if less.columnIndex == time { return (isStrict ? .after : .atOrAfter, more) }

@@ -12,7 +12,7 @@ enum SharedPlans {
     private static func count(_ plan: Plan, _ counts: inout [Plan: Int]) {
         if case .shared(let input, _) = plan {
             counts[input, default: 0] += 1
-            // Its contents count only once, however often it is used.
+            // A shared plan's contents count only once, however often it is used.
             if counts[input] ?? 0 > 1 { return }
         }
         for input in plan.inputs { count(input, &counts) }

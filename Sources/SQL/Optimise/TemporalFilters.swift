@@ -80,7 +80,7 @@ enum TemporalFilters {
     /// `time symbol clock + moved`, where `moved` is in microseconds.
     private typealias Sides = (time: Expression, symbol: String, clock: Expression, moved: Int64)
 
-    /// nil unless the expression is a comparison with the clock on one side.
+    /// Splits a comparison that has the clock on one side. Returns nil for other expressions.
     private static func sides(_ condition: Expression) throws(Failure) -> Sides? {
         guard case .call(let key, let operands, _) = condition, operands.count == 2,
             let mirrored: String = key.functionName == "<>" ? "<>" : Expression.mirrored[key.functionName],
@@ -309,7 +309,7 @@ enum ClockTypes {
 }
 
 extension ClockCondition.Step {
-    /// Whether it involves months, or a unit that ``TemporalFilters`` must handle by the calendar.
+    /// Whether the step involves months, or a unit that ``TemporalFilters`` must handle by the calendar.
     fileprivate var isOfCalendar: Bool {
         switch self {
         case .add(let interval): interval.months != 0

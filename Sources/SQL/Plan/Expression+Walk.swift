@@ -19,7 +19,7 @@ extension Expression {
         return used
     }
 
-    /// The columns that it reads, as expressions.
+    /// The columns that the expression reads, as expressions.
     var inputs: [Expression] {
         var found: [Expression] = []
         forEachInput { if case .column = $0, !found.contains($0) { found.append($0) } }
@@ -35,7 +35,8 @@ extension Expression {
 
     var isConstant: Bool { readsOnly() && !isVolatile }
 
-    /// Whether it calls a function that changes a session. It must be computed even if nothing reads its value.
+    /// Whether the expression calls a function that changes a session. It must be computed even if nothing reads its
+    /// value.
     var hasEffect: Bool { isEffect || children.contains(where: \.hasEffect) }
 
     var isEffect: Bool {
@@ -69,7 +70,7 @@ extension Expression {
         }
     }
 
-    /// Whether it calls a function anywhere.
+    /// Whether the expression calls a function anywhere.
     func calls(_ key: String) -> Bool {
         if case .call(key, _, _) = self { return true }
         return children.contains { $0.calls(key) }

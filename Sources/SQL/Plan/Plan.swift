@@ -28,7 +28,7 @@ indirect enum Plan: Hashable {
 
     /// The source of a plan's rows.
     struct Leaf: Hashable {
-        /// What a scan reads, and what EXPLAIN calls it.
+        /// The id of the relation that a scan reads. `name` is what EXPLAIN calls it.
         var id: RelationID
         var name: String
         /// The operator that a maintained view reads. nil if only a scan is possible.
@@ -47,7 +47,7 @@ indirect enum Plan: Hashable {
         var versions: OperatorKind.Versions?
         /// Whether the leaf stands for the rows of a recursion, within that recursion's step.
         var isRecursive: Bool = false
-        /// Whether it is the table of a recorded function.
+        /// Whether the leaf is the table of a recorded function.
         var isAnswers: Bool = false
         /// In a view: whether it is such a table, or may lack rows that wait for one.
         var mayWait: Bool = false

@@ -13,7 +13,7 @@ struct TimeSum {
     private(set) var repeated: Set<Int> = []
     /// The columns that are finite wherever it has a value, because a difference of infinite times fails.
     private(set) var finite: Set<Int> = []
-    /// Whether it adds up seconds of times that may be infinite. Opposite infinities then give NaN.
+    /// Whether the expression adds up seconds of times that may be infinite. Opposite infinities then give NaN.
     private(set) var mayBeNaN: Bool = false
 
     /// A date counts as its midnight.

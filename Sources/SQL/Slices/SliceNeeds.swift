@@ -145,7 +145,7 @@ struct TimeRange {
             to == .max ? .max : Int64(clamping: Int128(to) + Int128(second)))
     }
 
-    /// nil unless it is a constant interval without months.
+    /// Returns an interval's length in microseconds. nil unless the value is a constant interval without months.
     static func span(_ value: Expression) -> Int64? {
         guard case .literal(.interval(let interval), _) = value, interval.months == 0, abs(interval.span) < 1 << 60
         else {
@@ -189,7 +189,7 @@ extension OperatorKind {
         }
     }
 
-    /// Whether it is a view, or has state.
+    /// Whether the operator is a view, or has state.
     var keepsRows: Bool {
         switch self {
         case .view, .upsert, .join, .aggregate, .topN, .session, .over, .temporal, .asOf, .versions, .gate, .process,

@@ -7,7 +7,7 @@ import Glibc
 /// Decides what a partial replay or an amendment must build again: the views of which only a slice of the rows is
 /// rebuilt, the views and sinks that are rebuilt whole, and the reasons why more is built than was asked for.
 package struct SlicePlan: Sendable {
-    /// nil if everything must be built.
+    /// The description of the slice to build, or nil if everything must be built.
     package private(set) var partialBackfill: PartialBackfill?
     /// The views of which only a slice is built, in order of creation.
     package private(set) var narrowed: [RelationID] = []
@@ -25,7 +25,8 @@ package struct SlicePlan: Sendable {
         let text: String
     }
 
-    /// For a replay of the rows of a view that pass all terms. Its readers follow, in the same slice if they have it.
+    /// Plans a replay of the rows of a view that pass all terms. The view's readers follow, within the same slice if
+    /// possible.
     package init(replaying view: Relation, _ namedTerms: [NamedTerm], _ catalog: Catalog) {
         guard let origin: GraphNode = catalog.nodes.first(where: { $0.id == view.node }) else { return }
         var terms: [SliceNeeds.Term] = namedTerms.enumerated().map { SliceNeeds.Term(term: $1.term, root: $0) }
@@ -70,7 +71,7 @@ package struct SlicePlan: Sendable {
         self.partialBackfill = partialBackfill
     }
 
-    /// The same terms for a reader that has their columns as they are.
+    /// Translates the terms for a reader that has their columns unchanged.
     private static func terms(_ terms: [SliceNeeds.Term], for known: SliceFlow.Known) -> [SliceNeeds.Term] {
         var places: [Int: Int] = [:]
         for (place, value) in known.sorted(by: { $0.key > $1.key }) {

@@ -131,7 +131,7 @@ extension Catalog {
             let versions = try ViewVersions(of: view, joinedLike: old.id, self)
             return versions.isPresent(try versions.logic(of: old))
         } catch {
-            // One of the two reads something that the other lacks.
+            // One of the two versions reads a relation or a column that the other lacks.
             return false
         }
     }

@@ -69,7 +69,7 @@ extension Plan {
         }
     }
 
-    /// What all versions of an operator must agree on.
+    /// The properties of an operator on which all its versions must agree.
     private struct Logic: Equatable {
         var columns: [Expression] = []
         var order: [SortKey] = []

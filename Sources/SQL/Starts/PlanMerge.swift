@@ -15,7 +15,7 @@ struct PlanMerge {
         var columns: [[Expression]]
         /// For each version, whether a row belongs to it or to a later one. The first is always true.
         var since: [Expression]
-        /// For the columns of ``plan`` that know only the records since some version, that version.
+        /// For each column of ``plan`` that covers only the records since some version, the number of that version.
         var births: [Int: Int] = [:]
         /// For results of aggregates and for a version: the same result over only the records since that version.
         var restricted: [Int: [Int: Expression]] = [:]

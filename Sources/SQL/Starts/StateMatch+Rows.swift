@@ -16,7 +16,7 @@ extension StateMatch {
         var isEmpty: Bool
     }
 
-    /// What an operator does with its inputs, in terms that do not depend on where their columns are.
+    /// A description of what an operator does with its inputs, which does not depend on the positions of their columns.
     private struct Signature: Equatable {
         var kind: OperatorKind
         var conditions: Set<Expression>?

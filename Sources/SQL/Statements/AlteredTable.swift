@@ -6,7 +6,7 @@ struct AlteredTable {
     @dynamicMemberLookup
     private struct Column {
         var definition: ColumnDefinition
-        /// Its index in the table as it is. nil if the statement adds it.
+        /// The column's index in the table as it is. nil if the statement adds it.
         var origin: Int?
         var using: String?
         /// Whether the statement writes its default or its generation expression.

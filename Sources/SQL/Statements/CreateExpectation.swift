@@ -182,7 +182,7 @@ struct DropExpectation: CustomStatement {
 }
 
 extension StatementSyntax {
-    /// nil unless it creates a view or an expectation.
+    /// The view that the statement creates. nil unless it creates a view or an expectation.
     var view: CreateViewSyntax? {
         switch self {
         case .createView(let view): view

@@ -64,7 +64,7 @@ extension StatementBinder {
 }
 
 extension Relation {
-    /// Whether it is a plain or a materialized view.
+    /// Whether the relation is a plain or a materialized view.
     var isView: Bool { kind == .view || kind == .materializedView }
 
     /// Lets the next version of a view know which columns of the former one its own columns are.

@@ -11,7 +11,7 @@ enum SinkDefaults {
     private static let places: [String] = [
         "connection", "brokers", "host", "port", "database", "table", "index", "topic", "prefix", "key",
     ]
-    /// With another value of one of these, a release makes a new sink, which writes all rows again.
+    /// If one of these options gets another value, a release makes a new sink, which writes all rows again.
     private static let forms: [String] = ["format", "delivery", "key_columns", "key_format", "value_columns"]
 
     /// Returns the options with the defaults added.

@@ -12,7 +12,7 @@ extension ParsedStatement {
         }
     }
 
-    /// Whether it creates a table with a connector and no columns.
+    /// Whether the statement creates a table with a connector and no columns.
     package var lacksColumns: Bool {
         guard let table: CreateTableSyntax = tableSyntax, table.columns.isEmpty else { return false }
         return table.options.contains { $0.name == "connector" || $0.name == Connection.option }

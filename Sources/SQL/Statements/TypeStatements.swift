@@ -6,7 +6,7 @@ package import Dataflow
 
 struct CreateType: CustomStatement {
     static let form: String = "CREATE TYPE name AS ENUM ('label', …)"
-    /// Each column and each comparison of the type holds all its labels.
+    /// The limit on the labels, because each column and each comparison of the type holds all of them.
     private static let labelsMax: Int = 1_000
     private static let labelBytesMax: Int = 63
 

@@ -6,7 +6,7 @@ internal import Dataflow
 extension TraceStep {
     static let heldBack: String = "held back, because a row that has failed or waits could change it"
 
-    /// Whether all its rows stand for rows that have failed or wait.
+    /// Whether all the step's rows stand for rows that have failed or wait.
     var givesUnknownRows: Bool {
         switch node.kind {
         case .filter(let condition) where condition.testsForFailure: true
@@ -66,7 +66,7 @@ extension TraceStep {
 }
 
 extension Expression {
-    /// Whether it only asks which of some columns are NULL.
+    /// Whether the expression only asks which of some columns are NULL.
     var testsOnlyForNull: Bool {
         switch self {
         case .isNull(.column): true
@@ -75,7 +75,7 @@ extension Expression {
         }
     }
 
-    /// Whether it is true just where some expressions fail: see ``fails``.
+    /// Whether the expression is true just where some expressions fail: see ``fails``.
     fileprivate var testsForFailure: Bool {
         switch self {
         case .isNull(.call(Self.attemptKey, let operands, _)): if case .isNull = operands[0] { true } else { false }

@@ -58,7 +58,7 @@ extension UnknownRows {
 }
 
 extension Plan {
-    /// Whether it is a chain of window functions, of which one numbers the rows.
+    /// Whether the plan is a chain of window functions, of which one numbers the rows.
     fileprivate var showsNumbers: Bool {
         guard case .analytic(let input, .over(let over)) = self else { return false }
         return over.calls.contains { [.rowNumber, .rank, .denseRank].contains($0.function) } || input.showsNumbers

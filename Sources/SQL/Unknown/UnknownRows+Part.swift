@@ -21,11 +21,11 @@ extension UnknownRows {
         /// How certain it is that the rows will come. This matters only for rows that wait, because no result goes on
         /// without a row that has failed.
         enum Kind {
-            /// Some answers would leave them out.
+            /// Some answers would leave the rows out.
             case possible
-            /// They come whatever the answers are, with values that may be NULL.
+            /// The rows come whatever the answers are, with values that may be NULL.
             case sure
-            /// They stand for results that are held back, also with what the answered rows have given.
+            /// The rows stand for results that are held back, including what the answered rows have added to them.
             case held
         }
 
@@ -159,7 +159,8 @@ extension UnknownRows {
 }
 
 extension [UnknownRows.Part] {
-    /// One part with the rows of all. It knows only what all of them know. nil if there are none.
+    /// One part with the rows of all these parts. It knows only the columns that all of them know. nil if there are no
+    /// parts.
     var merged: UnknownRows.Part? {
         guard count > 1 else { return first }
         var all: UnknownRows.Part = self[0].with(rows: .unionAll(map(\.rows)))

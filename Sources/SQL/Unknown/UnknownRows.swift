@@ -222,7 +222,8 @@ struct UnknownRows {
             let keys: Part = groups.projected(types) {
                 $0 < groupBy.count ? .column(groupBy[$0], type: types[$0]) : nil
             }
-            // Otherwise later joins would multiply the rows of a group, of which the query itself has only one.
+            // Failed rows are reduced to one for each group. Otherwise later joins would multiply the rows of a group,
+            // of which the query itself has only one.
             return [part.hasFailed ? keys.distinct(keys.known.union(keys.tried)) : keys]
         case .analytic(let input, .expand(var expand)):
             let mayFail: Bool = part.hasFailed && expand.failsRows
@@ -270,7 +271,7 @@ extension Catalog {
 }
 
 extension Plan {
-    /// Whether it is the answers of a recorded function.
+    /// Whether the plan reads the answers of a recorded function.
     var isAnswers: Bool {
         switch self {
         case .leaf(let leaf): leaf.isAnswers
