@@ -274,7 +274,7 @@ extension OperatorKind {
         }
     }
 
-    /// Whether its state tells all rows that it has given and not taken back.
+    /// Whether the operator's state tells all rows that it has given and not taken back.
     fileprivate var keepsOutput: Bool {
         switch self {
         case .upsert: true

@@ -138,7 +138,7 @@ package struct Release: Hashable, Sendable, Codable {
     package var rules: [Rule] = []
     /// Statements for comments and indexes that the file gives to relations which stay. They run with the switch.
     package var additions: [String] = []
-    /// The release's terms. They may be nil unless it is the release of a file or a project.
+    /// The release's terms, or nil if it has none. The release of a file or a project always has them.
     package var terms: Terms?
     /// The pipeline file that the release comes from, and the file that this one replaces.
     package var file: File?

@@ -1,8 +1,8 @@
 package import Dataflow
 
-/// The arguments of one call of a recorded function. A *recorded* function is not pure, such as a call of a web
-/// service, so each question is asked once and its answer is stored in a table. Two questions are equal if their
-/// arguments are equal in SQL, even if they are written differently, as 1.0 and 1.00 are.
+/// The arguments of one call of a recorded function. A *recorded* function is not pure, so the answer to each question
+/// is stored in a table. Two questions are equal if their arguments are equal in SQL, even if they are written
+/// differently, as 1.0 and 1.00 are.
 package struct Question: Hashable, Sendable {
     package let arguments: [Datum]
     /// The hashes of the arguments, which are the same for all ways to write a value.

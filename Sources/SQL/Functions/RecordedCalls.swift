@@ -1,8 +1,8 @@
 package import Dataflow
 
-/// Binds the calls of recorded functions. Such a function is not pure, as a call of a web service is not, so its
-/// answers are stored in a table, and a replay gives the same rows. A call becomes an outer join with that table. A row
-/// without an answer fails with ``RecordedFunction/waiting``, and the arrival of the answer takes that error back.
+/// Binds the calls of recorded functions. Such a function is not pure: it may call a web service, for example. Its
+/// answers are stored in a table, so that a replay gives the same rows. A call becomes an outer join with that table. A
+/// row without an answer fails with ``RecordedFunction/waiting``, and the arrival of the answer takes that error back.
 extension ExpressionBinder {
     /// Binds a call of a recorded function. Returns nil if the call is of another function.
     func recordedCall(_ call: CallSyntax, _ location: Int) throws(Failure) -> Expression? {
