@@ -1,6 +1,6 @@
 import Glibc
 
-/// `+ - * / %`, unary minus, abs and other functions of integers and doubles.
+/// SQL's arithmetic on integers and doubles: `+ - * / %`, unary minus, abs, rounding, powers and logarithms.
 enum ArithmeticFunctions {
     static let all: [ScalarFunction] =
         integers(Int16.self, .smallint) + integers(Int32.self, .integer) + integers(Int64.self, .bigint)

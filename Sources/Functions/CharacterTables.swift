@@ -1,7 +1,10 @@
+// Look-up tables of characters and bytes, with which functions such as `btrim` and `translate` test each character of a
+// text in constant time.
+
 /// The set of characters in a text. A look-up takes the same time for few and for many characters.
 struct CharacterSet {
     private var bytes = ByteSet()
-    /// Characters of several bytes. Their bytes are joined into one number.
+    /// The characters of several bytes, each with its bytes joined into one number.
     private var others: Set<UInt32> = []
 
     init(_ text: TextKernels.Bytes) {
@@ -43,7 +46,7 @@ struct ByteSet {
 
 /// What `translate` puts in the place of each character. Using the same arguments as last time costs only a comparison.
 struct Translation {
-    /// The second and the third argument.
+    /// The second and the third argument of `translate` for which the tables were built.
     private var given: (from: [UInt8], to: [UInt8])?
     /// For each character, the part of `to` that replaces it. The part is empty if the character is removed.
     private var parts: [UInt32: Range<Int>] = [:]

@@ -1,6 +1,6 @@
 import Glibc
 
-/// `= <> < <= > >=` and `is_distinct` (IS DISTINCT FROM) for two values of one type.
+/// The comparison operators `= <> < <= > >=` and `is_distinct` (IS DISTINCT FROM), for two values of the same type.
 enum ComparisonFunctions {
     static let all: [ScalarFunction] =
         comparable(Int16.self, .smallint) + comparable(Int32.self, .integer) + comparable(Int64.self, .bigint)
@@ -14,7 +14,8 @@ enum ComparisonFunctions {
         .flatMap { bytes($0) }
         + distinct
 
-    /// PostgreSQL cannot compare `json`. Plans can, to see whether two texts are the same.
+    /// Whether the function compares `json`, which only plans may do, to see whether two texts are the same. As in
+    /// PostgreSQL, SQL cannot compare `json`.
     static func isOfPlans(_ function: ScalarFunction) -> Bool {
         guard let type = function.arguments.first, (type.element ?? type) == .json else { return false }
         return ["=", "<>", "<", "<=", ">", ">="].contains(function.name)
@@ -113,7 +114,7 @@ enum ComparisonFunctions {
         return order != 0 ? Int(order) : a.count - b.count
     }
 
-    /// Types of no fixed size, by their order.
+    /// Makes the comparisons for a type without a fixed size.
     private static func bytes(_ type: DataType) -> [ScalarFunction] {
         func function(_ name: String, _ documentation: String, _ test: @escaping @Sendable (Int) -> Bool)
             -> ScalarFunction

@@ -1,9 +1,9 @@
 /// The functions that plans call to check and to order the values of enum types. Their operands are a text or an array
 /// of texts, the type's labels, and the type's name.
 package enum EnumFunctions {
-    /// The value itself, or an error if it is no label.
+    /// The name of the function that returns the value itself, or fails if the value is not a label.
     package static let cast: String = "cast_enum"
-    /// The place of its label, from 1.
+    /// The name of the function that returns the position of the value's label, counted from 1.
     package static let rank: String = "enum_rank"
 
     package static let all: [ScalarFunction] = scalars + scalars.map(ModifierFunctions.array)

@@ -1,2 +1,2 @@
-// Every file of this module, and of those above it, works with values.
+// Re-exports Values, because every file of this module, and of the modules that import it, works with values.
 @_exported public import Values

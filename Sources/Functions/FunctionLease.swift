@@ -1,7 +1,8 @@
 internal import Synchronization
 
-/// Functions that exist only for one run of a query, because they answer from what its session knows. Plans name
-/// functions by keys, so the registry knows these under keys of their own, until the lease is released.
+/// Registers functions for one run of a query. System functions such as `current_user` answer from the query's session,
+/// but a plan can name a function only by a key. So the lease adds each function to the registry under a unique key,
+/// and removes it when the lease is released.
 package final class FunctionLease: Sendable {
     private static let lent: Mutex<(functions: [String: ScalarFunction], count: Int)> = Mutex(([:], 0))
     private let keys: Mutex<[String]> = Mutex([])

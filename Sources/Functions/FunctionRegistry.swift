@@ -11,7 +11,8 @@ package enum FunctionRegistry {
         + TimeCasts.all
         + TimeZoneFunctions.all + TextCasts.all + ModifierFunctions.all + RowCheckFunctions.all + RangeFunctions.all
 
-    /// Functions that no name finds: those for types that are held in texts, and the planner's own.
+    /// Functions that cannot be looked up by name: the planner's own, and those for SQL types that are stored as
+    /// another type.
     package static let ofOwnTypes: [ScalarFunction] =
         EnumFunctions.all + SearchFunctions.all + SketchFunctions.all + NetworkFunctions.all + RecordFunctions.all
         + VectorFunctions.all + TimeShift.all

@@ -72,7 +72,7 @@ enum ModifierFunctions {
         Interval(months: a.months, days: a.days, microseconds: TypeModifier.round(a.microseconds, to: Int(digits)))
     }
 
-    /// A ``IntervalFields/Field`` number gives the last field.
+    /// The second argument is the raw value of the last ``IntervalFields/Field``.
     private static let intervalFields = RowKernels.value(
         "cast_fields", [.interval, .integer, .integer], .interval, "Without what is shorter than the type's last field."
     ) { (row) throws(RowFailure) -> Interval? in
@@ -96,7 +96,8 @@ enum ModifierFunctions {
         }
     }
 
-    /// The elements that may be padded. An array that would grow too much is an error, and none of its elements is.
+    /// Returns which elements may be padded. An array that would grow too much is an error, and none of its elements is
+    /// padded.
     ///
     /// - Parameter rows: for each element, the row of its array.
     private static func withoutHugeArrays(

@@ -42,7 +42,7 @@ package enum NetworkFunctions {
         },
         address("network", isNetwork: true) { own, _ in own },
         text("text") { row throws(RowFailure) in try row.address(0).text(showsLength: true) },
-        // A text in the order of addresses. After a blank, it has the address as it came.
+        // A sort key: a text that sorts in the order of addresses. The original text follows it after a blank.
         text("rank") { row throws(RowFailure) in
             let own: NetworkAddress = try row.address(0)
             let bytes: [UInt8] = [UInt8(own.width)] + own.network.bytes + [UInt8(own.length)] + own.bytes

@@ -1,6 +1,10 @@
 internal import Synchronization
 
-/// What a plug-in says of one of its items.
+// The process-wide registry of what loaded plug-ins provide. An *item* is a function, a processor or a connector of a
+// plug-in. The Plugins module adds the items, the SQL compiler finds them by name, and workers find them by key.
+// `PluginPurity` records the functions that were found not to be pure.
+
+/// The name, version and types that a plug-in declares for one of its items.
 package struct PluginSignature: Hashable, Sendable {
     package enum Kind: String, Sendable {
         case scalar, table, aggregate, processor, source, sink
@@ -19,7 +23,7 @@ package struct PluginSignature: Hashable, Sendable {
         }
     }
 
-    /// Begins the keys of all items.
+    /// The prefix of the keys of all items.
     package static let keyPrefix: String = "plugin "
 
     package let kind: Kind
@@ -43,7 +47,7 @@ package struct PluginSignature: Hashable, Sendable {
             + FunctionKey.of(kind.rawValue, results.map(\.type))
     }
 
-    /// As much as a key says, for an item that only other nodes have. nil for other keys.
+    /// Parses a key, for an item that only other nodes have loaded. Fails if the key is not a plug-in's.
     package init?(key: String) {
         let parts: [Substring] = key.dropFirst(Self.keyPrefix.count).split(omittingEmptySubsequences: false) {
             "@()".contains($0)
@@ -73,14 +77,15 @@ package struct PluginSignature: Hashable, Sendable {
 /// An aggregate of a plug-in. Its methods get the rows of several groups, one group after another: group *i* ends at
 /// `ends[i]`. Errors name the group.
 package protocol PluginAggregate: Sendable {
-    /// Whether it has a state, so that its rows need not be kept, and whether it can also take rows out of that.
+    /// `adds` says that the aggregate has a state, so its rows need not be kept. `removes` says that it can also take
+    /// rows out of the state.
     var adds: Bool { get }
     var removes: Bool { get }
 
     /// The result of each group's rows. NULL without rows.
     func results(of columns: [Column], ends: [Int], _ errors: inout [RowError]) -> Column
 
-    /// The new states. A group that has had no rows has NULL.
+    /// Returns the new states. The state of a group that has had no rows is NULL.
     func update(_ states: Column, with columns: [Column], ends: [Int], removing: Bool, _ errors: inout [RowError])
         -> Column
 
@@ -107,7 +112,8 @@ package enum PluginRegistry {
 
     private static let loaded: Mutex<Loaded> = Mutex(Loaded())
 
-    /// It takes the place of an item with the same name, arguments and version. Operators keep the one that they have.
+    /// Adds an item, which replaces an item with the same name, arguments and version. Running operators keep the old
+    /// item.
     package static func add(_ entry: Entry) {
         PluginPurity.forget(entry.signature.key)
         loaded.withLock { loaded in
@@ -152,12 +158,12 @@ package enum PluginPurity {
 
     package static func endCheck() { checks.subtract(1, ordering: .relaxed) }
 
-    /// The first finding of an item stays.
+    /// Records why an item is not pure. Only an item's first finding is kept.
     package static func note(_ key: String, finding: String) { found.withLock { $0[key] = $0[key] ?? finding } }
 
     fileprivate static func forget(_ key: String) { found.withLock { $0[key] = nil } }
 
-    /// Why a view stops that calls one of these items.
+    /// The error message for a view that stops because it calls one of these items.
     package static func refusal(of keys: some Sequence<String>) -> String {
         "a row cannot be taken back, because \(PluginSignature.titles(keys)) gives other results than before. "
             + "Make it pure and raise its version, or make it a recorded function"

@@ -1,4 +1,4 @@
-/// Arithmetic of `real`.
+/// SQL's arithmetic operators for `real`, with PostgreSQL's errors for overflow and underflow.
 enum RealFunctions {
     static let all: [ScalarFunction] = [
         Kernels.rowBinary("+", .real, .real, .real, "Sum.") { (a: Float, b: Float) throws(RowFailure) -> Float in

@@ -1,18 +1,20 @@
 /// Functions for SQL's row values. Plans represent a row value as a text in PostgreSQL's form, such as `(1,"a b",)`.
 package enum RecordFunctions {
-    /// A field's text as it stands in a row.
+    /// The name of the function that quotes a field's text for use in a row.
     package static let quote: String = "record_quote"
-    /// The texts of all fields, as the text of an array.
+    /// The name of the function that returns the texts of all fields, as the text of an array.
     package static let fields: String = "record_fields"
-    /// A text in the order of rows. The second argument has a letter for each field: see ``letter(for:)``.
+    /// The name of the function that returns a row's sort key as a text. Its second argument has a letter for each
+    /// field: see ``letter(for:)``.
     package static let rank: String = "record_rank"
 
-    /// The third argument if that row equals the first, and otherwise the first. The second is as for ``rank``.
+    /// The name of the function that returns its third argument if that row equals the first, and otherwise the first.
+    /// The second argument is as for ``rank``.
     package static let unify: String = "record_unify"
 
     private static let sorted: [DataType] = [.text, .numeric, .double, .timestamptz, .interval]
 
-    /// Says as which type a field is compared. nil if it cannot be.
+    /// Returns the letter that says how a field of this type is compared, or nil if it cannot be compared.
     package static func letter(for type: DataType) -> String? {
         switch type {
         case .text, .boolean, .uuid, .bytea, .time: "0"

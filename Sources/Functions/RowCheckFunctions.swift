@@ -1,4 +1,5 @@
-/// Functions that only the planner calls: they turn a row into an error.
+/// Functions that the planner inserts to enforce a rule at run time. `single_row` fails if a count of rows is above
+/// one, and `row_check` fails with a given error if a condition is false.
 enum RowCheckFunctions {
     static let all: [ScalarFunction] = [
         ScalarFunction(

@@ -1,4 +1,5 @@
-/// One entry of the function registry: a signature and its kernel.
+/// One signature of a scalar SQL function, with its *kernel*: the closure that computes the function for a whole batch
+/// of rows. ``FunctionRegistry`` lists all of them.
 ///
 /// Operators (`+`), casts (`cast`) and named functions are all entries. To add a function, add an entry to the file of
 /// its family, and tests.
@@ -9,7 +10,7 @@ package struct ScalarFunction: Sendable {
     package let result: DataType
     /// A strict function gives NULL if an argument is NULL, and its kernel reports no errors for those rows.
     package let isStrict: Bool
-    /// What the value may depend on besides the arguments. For every function that a view may call: nothing.
+    /// What the value may depend on besides the arguments. A function that a view may call depends on nothing else.
     package let volatility: Volatility
     /// A call takes much longer than looking a text up, so results are kept for texts that come again
     /// (``KnownResults``).

@@ -1,4 +1,5 @@
-/// Functions that return the parts of an array, a text or a JSON value.
+/// The set-returning functions that turn the parts of an array, a text or a JSON value into rows, such as `unnest` and
+/// `regexp_matches`, and the helper with which such functions are written.
 enum SetFunctions {
     static let all: [TableFunction] = arrays + texts + JSONBSetFunctions.all + JSONFunctions.sets
 

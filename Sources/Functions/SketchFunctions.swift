@@ -1,13 +1,15 @@
 internal import Glibc
 
-/// What approximate aggregates are made of. Their results depend neither on the order of rows nor on the workers.
+/// The functions from which the planner builds approximate aggregates. Their results depend neither on the order of
+/// rows nor on the workers.
 ///
-/// Different values are counted as Flajolet and Martin did. A value's hash picks one of 2^*bits* rows, and in it one of 32
-/// cells, each half as likely as the one before. The number of cells that were hit tells the number of values.
+/// Distinct values are counted with Flajolet and Martin's sketch. A value's hash picks one of 2^*bits* rows, and in
+/// that row one of 32 cells, each half as likely as the one before. The number of cells that were hit gives an estimate
+/// of the number of values.
 package enum SketchFunctions {
     package static let cell: String = "sketch_cell"
     package static let count: String = "sketch_count"
-    /// A number with only so many bits behind its first.
+    /// The name of the function that rounds a double to a given number of bits after its leading bit.
     package static let round: String = "sketch_round"
 
     static let all: [ScalarFunction] = [
@@ -37,7 +39,7 @@ package enum SketchFunctions {
         return Int32(min(hash.trailingZeroBitCount, 31) << bits | Int(hash >> (64 - bits)))
     }
 
-    /// Newton's method, from below.
+    /// Estimates how many distinct values hit this many cells, by Newton's method from below.
     private static func values(hitting cells: Double, rows: Double) -> Int64 {
         var count: Double = cells
         for _ in 0..<100 {

@@ -1,4 +1,5 @@
-/// One entry of the registry of set-returning functions: a signature and its kernel.
+/// One signature of a set-returning SQL function, such as `unnest`, with its *kernel*: the closure that makes the
+/// output rows for a whole batch of input rows. ``TableFunctionRegistry`` lists all of them.
 package struct TableFunction: Sendable {
     /// A column of its result.
     package struct Output: Hashable, Sendable {
@@ -14,7 +15,7 @@ package struct TableFunction: Sendable {
     /// The SQL name in lower case.
     package let name: String
     package let arguments: [DataType]
-    /// If there is only one and it has the function's name, an alias of the table renames it too.
+    /// The output columns. If there is only one and it has the function's name, an alias of the table renames it too.
     package let columns: [Output]
     /// The signature as the reference shows it.
     package let signature: String

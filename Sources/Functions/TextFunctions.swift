@@ -38,7 +38,7 @@ enum TextFunctions {
         },
         TextKernels.textInteger("right", "The last n characters; all but the first −n if n is negative.") {
             (text, number, out) throws(RowFailure) in
-            // PostgreSQL's negation of the lowest integer overflows, so it gives all.
+            // In PostgreSQL, negating the lowest integer overflows, and the result is the whole text.
             out.append(slice(text, number >= 0 ? characters(text) - number : number == Int32.min ? 0 : -number, .max))
         },
         ScalarFunction("split_part", [.text, .text, .integer], .text, "The n-th field of a text split at a delimiter.")
@@ -315,13 +315,13 @@ enum TextFunctions {
         return Bytes(rebasing: text[start..<after(text, start, characters: to - max(from, 0))])
     }
 
-    /// Where so many characters from `start` on end, or else the text.
+    /// Returns the byte offset after `count` characters from `start`, or the text's end if it has fewer.
     @inline(__always)
     private static func after(_ text: Bytes, _ start: Int, characters count: Int) -> Int {
         var position: Int = start
         var left: Int = count
         while left > 0 {
-            // Each takes at least a byte.
+            // Each character takes at least one byte.
             guard left < text.count - position else { return text.count }
             let end: Int = after(text, position + left - 1)
             left -= characters(Bytes(rebasing: text[position..<end]))
@@ -370,7 +370,7 @@ enum TextFunctions {
         guard wanted > 0 else { return nil }
         var start = 0
         if delimiter.count == 1, wanted > 2 {
-            // Where there are many fields, they are mostly so short that a call for each would cost more than a look at its bytes.
+            // With many fields, most are so short that scanning their bytes is cheaper than a call of `find` for each.
             let mark = delimiter[0]
             for position in 0..<text.count where text[position] == mark {
                 if wanted == 1 { return start..<position }

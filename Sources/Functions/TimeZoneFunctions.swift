@@ -1,3 +1,6 @@
+// SQL's `AT TIME ZONE`, which converts between instants and local times, and the cache with which functions look up a
+// zone by name.
+
 /// Looks up time zones by name. It keeps the last one, since a column of names is nearly always one constant.
 struct TimeZoneReader {
     private var name: [UInt8] = []

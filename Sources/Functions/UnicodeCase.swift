@@ -26,7 +26,8 @@ enum UnicodeCase {
             // Eight bytes at a time. The last word overlaps the one before.
             position = min(position, text.count &- 8)
             let word: UInt64 = source.loadUnaligned(fromByteOffset: position, as: UInt64.self)
-            // The top bit of an ASCII byte is set from the first letter on, and still after 26 less if it is no letter.
+            // In an ASCII byte, the sum sets the top bit from the first letter on. Subtracting 26 clears it again only
+            // for letters.
             let raised: UInt64 = word &+ ones &* UInt64(0x80 - first)
             let letters: UInt64 = raised & ~(raised &- ones &* 26) & (ones << 7)
             UnsafeMutableRawPointer(target).storeBytes(

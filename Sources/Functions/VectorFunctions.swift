@@ -6,7 +6,7 @@ package enum VectorFunctions {
     package static let type: DataType = .array(of: .real)
 
     package static let all: [ScalarFunction] = [
-        // With 0, it may have any number of dimensions.
+        // If the second argument is 0, the vector may have any number of dimensions.
         RowKernels.bytes(prefix + "check", [type, .integer], returns: type, "") { (row, out) throws(RowFailure) in
             try row.floats(0).check(dimensions: row.integer(1) == 0 ? nil : row.integer(1))
             out.append(row.text(0))

@@ -2,7 +2,7 @@ import Glibc
 
 /// Functions that give another value each time, or take time. Only queries and writes may call them.
 ///
-/// Their last argument is the call's place in its statement, so that two calls are never taken for one.
+/// Their last argument is the call's position in its statement, so that the planner never merges two calls into one.
 package enum VolatileFunctions {
     private static let prefix: String = "volatile "
 
@@ -30,7 +30,7 @@ package enum VolatileFunctions {
         },
     ]
 
-    /// Bits of the system's generator, which is asked for many at once.
+    /// Random bits from the system's generator, which are fetched many at once.
     private struct Entropy {
         private var words: [UInt64] = []
         private var size: Int = 1

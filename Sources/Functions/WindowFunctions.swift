@@ -7,7 +7,8 @@ enum WindowFunctions {
     /// The most windows that one row may be in. The row is copied for each.
     static let hopsMax = 1500
 
-    /// Windows that cumulate all begin at a multiple of the size, and end one step after the other.
+    /// Makes the function for hopping windows. With `cumulates`, all of a row's windows begin at the same multiple of
+    /// the size, and their ends are one step apart.
     private static func hop(_ type: DataType, cumulates: Bool = false) -> TableFunction {
         TableFunction(
             cumulates ? "hop_ends" : "hop_windows", [type, .interval, .interval],

@@ -1,4 +1,5 @@
-/// Functions and operators of arrays.
+/// SQL's functions and operators for arrays, as in PostgreSQL: lengths, construction, searching, containment and
+/// subscripts. Each is a ``FunctionTemplate``, which makes the function for a given element type.
 enum ArrayFunctions {
     static let templates: [FunctionTemplate] =
         measures + building + searching + conditions + subscripts + ArrayQuantifiers.templates
@@ -189,7 +190,7 @@ enum ArrayFunctions {
                         for column in columns {
                             try elements(column, i) { if $0.count > 0, !stack.append($0) { isMixed = true } }
                         }
-                        // Those that are NULL or empty go only beside others like them.
+                        // Arrays that are NULL or empty can be combined only with other such arrays.
                         if isMixed || stack.count > 0 && stack.count < columns.count {
                             throw RowFailure(
                                 .arraySubscriptError,
@@ -347,7 +348,8 @@ enum ArrayFunctions {
         if isDeep(column, row) { throw RowFailure(.dataException, "argument must be empty or one-dimensional array") }
     }
 
-    /// The shape of two arrays behind one another, of which one may be a part of the other's dimension.
+    /// Returns the shape of two concatenated arrays. One array may have a dimension less, and then becomes one part of
+    /// the other.
     private static func joined(_ a: ArrayBytes.Shape, _ b: ArrayBytes.Shape) throws(RowFailure) -> ArrayBytes.Shape {
         if a.isEmpty || b.isEmpty { return a + b }
         if a.count < b.count { return try joined(b, a) }
@@ -464,7 +466,7 @@ enum ArrayFunctions {
         }
     }
 
-    /// NULL equals nothing here.
+    /// Whether each element of `part` is in `whole`. A NULL element matches nothing.
     private static func contains(_ whole: ArrayBytes, _ part: ArrayBytes) -> Bool {
         let values = ArrayValues(whole, lookups: part.count)
         return (0..<part.count).allSatisfy { index in part.raw(index).map { values.contains($0) } ?? false }

@@ -1,14 +1,17 @@
-/// The keys by which a join finds the partners of an array. Only plans call `array_keys`.
+/// The internal table function `array_keys`, which lets a join on `&&` or `@>` of arrays run as a join on equal keys.
+/// It expands an array into its keys, and two arrays can match only if they share a key. Only plans call it.
 ///
-/// A key is a kind and an element. Kind 0 has each element that is not NULL, once. A row is copied for each of its keys,
-/// so a long array does not get these. It meets all rows of the other side, under kind 1 or 2.
+/// A key is a kind and an element. An array has one key of kind 0 for each distinct element that is not NULL. A row is
+/// copied for each of its keys, so a long array gets no such keys. Instead, it meets all rows of the other side through
+/// a key of kind 1 or 2.
 package enum ArrayKeys: Int32, Sendable {
-    /// The two sides of `&&`. With each element, the first has those that came before.
+    /// The two sides of `&&`. On the first side, each key also carries the array's smaller elements.
     case first = 0, second = 1
-    /// The two sides of `@>`. A part needs only its first element. An empty one meets all rows.
+    /// The two sides of `@>`. The contained array needs a key only for its first element. If it is empty, it meets all
+    /// rows.
     case whole = 2, part = 3
 
-    /// The copies of a longer array would take more.
+    /// An array counts as long if its copies, one for each element, would take more bytes than this.
     private static var copiesBytesMax: Int { 1 << 20 }
 
     static let functions: [TableFunction] = DataType.scalars.map { element in

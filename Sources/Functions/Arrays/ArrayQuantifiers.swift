@@ -1,5 +1,5 @@
-/// `x op ANY (array)` and `x op ALL (array)`. The operator's own kernel handles all elements of a batch. Then each row
-/// combines its results with OR or AND.
+/// Implements `x op ANY (array)` and `x op ALL (array)`. The operator runs once over the elements of all arrays in a
+/// batch. Then each row combines its results with OR or AND.
 enum ArrayQuantifiers {
     /// The operators that can be used with ANY and ALL: those with two operands and a boolean result.
     static let operators = [

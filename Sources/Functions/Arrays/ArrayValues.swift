@@ -1,7 +1,7 @@
 /// Finds values in an array. For many look-ups in a long array, it sorts the array's values first.
 struct ArrayValues {
     private let array: ArrayBytes
-    /// The places of the values, sorted by value. nil if it is as fast to compare them all.
+    /// The indices of the elements, sorted by value. It is nil if a linear search is as fast.
     private let order: [Int]?
 
     /// With fewer values or look-ups than this, sorting does not pay.

@@ -1,5 +1,8 @@
+// Flattens a column of arrays into one column of all elements, so that a function for columns can process them at once.
+
 extension Column {
-    /// The elements of all rows of an array column in a row, and the end of each row. A NULL row has no elements.
+    /// Returns the elements of all rows as one column, and the index at which each row ends. A NULL row has no
+    /// elements.
     func flattened(_ validity: Validity?) -> (elements: Column, ends: [Int]) {
         guard let element = type.element else { preconditionFailure("\(type.name) is no array") }
         let builder = ColumnBuilder(type: element, capacity: count * 4)

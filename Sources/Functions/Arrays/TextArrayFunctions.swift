@@ -1,4 +1,4 @@
-/// Arrays from texts: string_to_array, regexp_match, regexp_split_to_array, parse_ident.
+/// The SQL functions that split a text into an array: string_to_array, regexp_match and regexp_split_to_array.
 enum TextArrayFunctions {
     typealias Bytes = TextKernels.Bytes
 

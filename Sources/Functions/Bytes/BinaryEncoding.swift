@@ -1,4 +1,4 @@
-/// The text forms of encode and decode.
+/// The three text forms of binary data that SQL's `encode` and `decode` convert to and from.
 enum BinaryEncoding {
     case base64, hex, escape
 
@@ -119,7 +119,7 @@ enum BinaryEncoding {
         var bytes: [UInt8] = []
         var word: UInt32 = 0
         var count = 0
-        /// How many equals signs were read. Each means that one of the last bytes is missing.
+        /// How many bytes a padded group yields, or 0 until an equals sign has been read.
         var end = 0
         for (position, byte) in text.enumerated() {
             if [0x20, 0x09, 0x0A, 0x0D].contains(byte) { continue }

@@ -1,4 +1,4 @@
-/// Functions of `bytea`: parts, bits, hashes, encodings.
+/// SQL's functions for `bytea`: lengths and substrings, single bits and bytes, hashes, and encodings.
 enum ByteaFunctions {
     typealias Bytes = TextKernels.Bytes
 

@@ -3,7 +3,7 @@ package struct Cast: Sendable {
     package enum Context: Int, Sendable, Comparable {
         /// The cast is applied wherever it is needed.
         case implicit
-        /// Only when a value is stored in a column.
+        /// The cast is applied implicitly only when a value is stored in a column.
         case assignment
         /// The cast is applied only if the user writes it.
         case explicit
@@ -18,7 +18,7 @@ package struct Cast: Sendable {
     /// The function that converts the value.
     package var functionKey: String { "\(Cast.functionName(to: to))(\(from.name))" }
 
-    /// `cast_bigint` and so on.
+    /// Returns the name of the functions that cast to a type, such as `cast_bigint`.
     package static func functionName(to type: DataType) -> String {
         switch type {
         // Short names for types whose PostgreSQL names have blanks.

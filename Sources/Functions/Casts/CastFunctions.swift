@@ -46,7 +46,7 @@ enum CastFunctions {
     private static func toInteger<R: FixedWidthInteger & SignedInteger & FixedWidthValue>(
         _: R.Type, _ to: DataType
     ) -> [ScalarFunction] {
-        // Both limits are powers of two, so they are exact. The upper one is no longer a value.
+        // Both limits are powers of two, so they are exact as doubles. The upper limit itself is out of range.
         let low = Double(R.min)
         let high = -Double(R.min)
         return [
@@ -172,7 +172,7 @@ enum CastFunctions {
         return value
     }
 
-    /// This uses the digits, because there may be more than a numeric can have.
+    /// Parses the JSON number's digits directly, because they may exceed the range of a numeric.
     private static func floating(_ json: JSONB, _ type: DataType) throws(RowFailure) -> Datum {
         guard json.kind == .number else { throw cannot(json, type) }
         do throws(RowError) {

@@ -26,7 +26,7 @@ enum TextCasts {
             var scratch: [UInt8] = []
             let texts = TextKernels.rows(count, validity, count * 8, &errors) { (row, out) throws(RowFailure) in
                 scratch.removeAll(keepingCapacity: true)
-                // A cast of a boolean gives the word. Its output has one letter.
+                // A boolean's output text is one letter, but its cast to text gives the whole word.
                 if type == .boolean {
                     let isTrue = arguments[0].withValues(as: UInt8.self) { $0[row] } & 1 != 0
                     scratch.append(contentsOf: (isTrue ? "true" : "false").utf8)
@@ -77,7 +77,8 @@ enum TextCasts {
         return ScalarFunction(
             Cast.functionName(to: target), [.array(of: from)], target, "Each element as the type."
         ) { arguments, count, validity, errors in
-            // Texts are read in the style that holds already, which also has the order of day and month.
+            // The key names the zone if the cast depends on it. A cast from text needs no such key: it uses the
+            // thread's current style, which also has the order of day and month.
             let key: String =
                 TextStyle.current?.zone.map { ZonedFunctions.key(key, in: $0) }.flatMap {
                     from == .timestamptz || to == .timestamptz && from.storage != .bytes ? $0 : nil

@@ -1,4 +1,4 @@
-/// Parts of `jsonb` values: `-> ->> #> #>>`, containment, keys, types and lengths.
+/// SQL's operators and functions that read `jsonb` values: `-> ->> #> #>>`, containment, keys, types and lengths.
 enum JSONBAccess {
     static let all: [ScalarFunction] = members + records + tests
 
@@ -62,13 +62,13 @@ enum JSONBAccess {
         },
     ]
 
-    /// The most frequent ones have a loop of their own.
+    /// Makes `->` or `->>` with a key. These are the most frequent operators, so they have a loop of their own.
     private static func member(_ name: String, _ result: DataType, _ documentation: String) -> ScalarFunction {
         let isText: Bool = result == .text
         return ScalarFunction(name, [.jsonb, .text], result, isStrict: true, documentation) {
             columns, count, validity, errors in
             ArgumentRow.with(columns) { row in
-                // Objects tend to have the same keys, so the last place is tried first.
+                // Objects tend to have the same keys, so the index of the previous row's match is tried first.
                 var place: Int = 0
                 return TextKernels.rows(count, validity, count * 16, type: result, &errors) { index, out in
                     row.move(to: index)
@@ -238,7 +238,7 @@ enum JSONBAccess {
         }
     }
 
-    /// Whether the work is over: asked before one of many looks through a long array.
+    /// Whether the query has been cancelled. This is checked before each of many scans of a long array.
     private static func isOver(_ array: JSONB) -> Bool { array.count > 1_000 && LongWork.isOver }
 
     static func isEqual(_ a: JSONB, _ b: JSONB) -> Bool { a.kind == b.kind && JSONB.compare(a, b) == 0 }

@@ -1,4 +1,5 @@
-/// jsonb_array_elements and similar functions, and jsonb_path_query.
+/// The set-returning functions of `jsonb`, which turn a value's elements, members or path matches into rows:
+/// jsonb_array_elements, jsonb_each, jsonb_to_record, jsonb_path_query and their relatives.
 enum JSONBSetFunctions {
     static let all: [TableFunction] =
         [elements("jsonb_array_elements", .jsonb), elements("jsonb_array_elements_text", .text)]

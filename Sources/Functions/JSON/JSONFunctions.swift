@@ -1,4 +1,5 @@
-/// The functions of `json`. Parts of a value keep their original text. New values have PostgreSQL's spaces.
+/// SQL's functions and operators for `json`, which is stored as text, unlike `jsonb`. Extracted parts keep their
+/// original text, and newly built values have the same spacing as in PostgreSQL.
 enum JSONFunctions {
     private static let texts = DataType.array(of: .text)
 
@@ -161,7 +162,7 @@ enum JSONFunctions {
         if value.kind == .string { out.append(try value.string()) } else { out.append(value.bytes) }
     }
 
-    /// If several members have this key, the last one.
+    /// Returns the member with this key. If several members have the key, the last one counts.
     private static func member(_ value: JSONText, _ key: JSONText.Bytes) throws(RowFailure) -> JSONText? {
         guard value.kind == .object else { return nil }
         var found: JSONText?

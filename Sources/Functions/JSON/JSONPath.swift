@@ -68,7 +68,7 @@ struct JSONPath {
 /// A JSON value with memory of its own.
 struct OwnedJSONB {
     private let memory: ColumnBuffer
-    /// It is valid as long as this is kept.
+    /// The value, which is valid as long as this struct is kept.
     let value: JSONB
 
     init(_ bytes: [UInt8]) {

@@ -1,14 +1,14 @@
 import Glibc
 
-/// Evaluates a path on one value in lax mode: a member accessor looks into the elements of an array, a value that is
-/// not an array counts as an array of one element, and a missing member is no error.
+/// Evaluates an SQL/JSON path on one `jsonb` value in lax mode: a member accessor looks into the elements of an array,
+/// a value that is not an array counts as an array of one element, and a missing member is no error.
 struct JSONPathEvaluator {
     let root: JSONB
     let variables: JSONB?
     /// Values that were computed. They must live as long as the results.
     private var owned: [OwnedJSONB] = []
     private var regexes = RegexCache()
-    /// Filters within filters look at each item as often as there are others.
+    /// Checks for cancellation, because nested filters can take quadratic time or more.
     private var work = LongWork.Meter()
 
     init(root: JSONB, variables: JSONB?) {
@@ -206,7 +206,7 @@ struct JSONPathEvaluator {
             )
         }
         if item.kind == .number { return item }
-        // PostgreSQL makes a numeric of 15 digits of it.
+        // PostgreSQL converts the double to a numeric of 15 digits.
         let text = withUnsafeTemporaryAllocation(of: CChar.self, capacity: 64) { buffer in
             let length = withVaList([value]) { vsnprintf(buffer.baseAddress, 64, "%.15g", $0) }
             return buffer.prefix(Int(length)).map { UInt8(bitPattern: $0) }

@@ -1,4 +1,5 @@
-/// jsonb_path_…, `@?` and `@@`. A path is a text here: there is no type jsonpath as in PostgreSQL.
+/// The SQL functions and operators that query `jsonb` with an SQL/JSON path: jsonb_path_…, `@?` and `@@`. The path is
+/// passed as a text, because Dataprism has no type `jsonpath`.
 enum JSONPathFunctions {
     static let all: [ScalarFunction] =
         signatures.flatMap { types in

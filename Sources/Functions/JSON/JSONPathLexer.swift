@@ -1,5 +1,5 @@
-/// Splits a path into tokens as PostgreSQL's scanner does: names and strings with their escapes, numbers, signs,
-/// comments.
+/// Splits an SQL/JSON path into tokens as PostgreSQL's scanner does: names and strings with their escapes, numbers,
+/// signs and comments.
 struct JSONPathLexer {
     enum Token: Equatable {
         case symbol(String)
@@ -102,7 +102,7 @@ struct JSONPathLexer {
         return String(decoding: text[start..<position], as: UTF8.self)
     }
 
-    /// nil if a comment ended it.
+    /// Reads a name. Returns nil if a comment follows the name directly.
     private mutating func word() throws(RowFailure) -> String? {
         var bytes: [UInt8] = []
         while let byte = byte() {

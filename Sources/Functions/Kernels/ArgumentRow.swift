@@ -1,6 +1,6 @@
-/// The arguments of one row, read from the raw buffers of their columns.
+/// Gives a function that works row by row access to one row's arguments, straight from the buffers of their columns.
 ///
-/// It is created once for a batch (``forEach(_:_:_:)``). So reading a value is just a load, without reference counting.
+/// It is created once for a batch (``with(_:_:)``), so reading a value is just a load, without reference counting.
 /// Values of NULL rows are undefined but can be read.
 struct ArgumentRow {
     private struct Source {

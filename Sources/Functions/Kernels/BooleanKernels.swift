@@ -1,4 +1,5 @@
-/// Handles 64 boolean rows at a time. A column's bytes are packed into the bits of a word, like validity.
+/// SQL's AND, OR, NOT and IS NULL for whole columns. To handle 64 rows at a time, a boolean column's bytes are packed
+/// into the bits of a word, like a validity bitmap.
 package enum BooleanKernels {
     /// Word `index` of a bitmap. nil means that all rows are valid. Bits after the count are undefined.
     @inline(__always)

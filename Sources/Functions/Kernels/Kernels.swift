@@ -1,4 +1,5 @@
-/// Creates kernels: a function for one row becomes a loop over raw buffers.
+/// Turns a function for one row into a *kernel*: a loop that computes an SQL function for a whole batch, over raw
+/// buffers.
 ///
 /// There are three families. ``unary(_:_:_:_:_:)`` and ``binary(_:_:_:_:_:_:)`` cannot fail. The *flagged* ones compute
 /// every row, whatever its bits, and collect a flag whose sign bit marks a failure. Only if it is set are the rows

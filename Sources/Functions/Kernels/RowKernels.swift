@@ -1,5 +1,5 @@
-/// Creates kernels for functions that do much more work per row than a call costs: text, patterns, templates, JSON and
-/// arrays.
+/// Creates kernels (loops that compute an SQL function for a whole batch) for functions whose work per row costs much
+/// more than a call: text, patterns, templates, JSON and arrays.
 ///
 /// `row` is called only for valid rows if the function is strict. It returns the value, or nil for NULL, or fails. The
 /// batch's `state` keeps what helps with the next rows, such as a compiled pattern. Cheap arithmetic belongs in

@@ -1,5 +1,8 @@
 import Glibc
 
+// Builds the kernels of text functions, which are the loops that compute such a function for a whole batch.
+// `TextKernels` has the loops, and `TextWriter` collects their results.
+
 /// Collects the rows of a text column. Each byte is written once, directly into the column.
 struct TextWriter {
     private var heap: ColumnBuffer
@@ -18,7 +21,7 @@ struct TextWriter {
         offsets.base.storeBytes(of: 0, as: UInt32.self)
     }
 
-    /// How many bytes the present row has.
+    /// How many bytes the current row has.
     var rowByteCount: Int { used - rowStart }
 
     /// The bytes of the present row. They are valid until more are appended.
@@ -87,7 +90,7 @@ struct TextWriter {
     func finish(type: DataType = .text) -> Column {
         precondition(row == count)
         var heap: ColumnBuffer = heap
-        // Whoever keeps the column counts only the bytes that it uses.
+        // Shrink a buffer that is much too large, because memory accounting counts only the bytes that the column uses.
         if heap.capacity > 2 * used + 4096 {
             heap = ColumnBuffer(capacity: used + 64)
             heap.base.copyMemory(from: self.heap.base, byteCount: used)

@@ -1,5 +1,8 @@
 internal import CRE2
 
+// Compiles and runs PostgreSQL's regular expressions with the RE2 library, which matches in linear time. `Regex` is a
+// compiled pattern, and `RegexCache` saves compiling it again for each row.
+
 /// Compiled regular expressions for one batch. A column of patterns is nearly always one constant, so the last pattern
 /// is kept here; earlier ones are in the thread's cache (`DP_REGEX_CACHE_MAX`).
 struct RegexCache {
@@ -32,7 +35,8 @@ struct RegexCache {
 
 /// A compiled regular expression. Only the thread that compiled it may use it.
 final class Regex {
-    /// The thread's cache may forget it meanwhile.
+    /// RE2's compiled pattern. This object holds a reference of its own, because the thread's cache may evict the
+    /// pattern.
     private let compiled: OpaquePointer
     /// Groups of the pattern, without the whole match.
     let groupCount: Int
@@ -137,7 +141,7 @@ final class Regex {
         var position = start
         var work = LongWork.Meter()
         while position <= text.count, let spans = firstMatch(in: text, from: position), let whole = spans[0] {
-            // The longest match may be looked for up to the text's end, from each position anew.
+            // Each search for the longest match may scan to the text's end, so the meter is charged for all the rest.
             try work.spend(text.count - position)
             guard try body(whole, spans) else { return }
             position = whole.upperBound

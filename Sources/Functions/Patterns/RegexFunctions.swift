@@ -1,4 +1,5 @@
-/// `~` and its variants, SIMILAR TO, and the regexp_… functions that give text, numbers and conditions.
+/// The SQL functions of regular expressions: `~` and its variants, SIMILAR TO, and the regexp_… functions that return a
+/// text, a number or a boolean.
 enum RegexFunctions {
     typealias Bytes = TextKernels.Bytes
 

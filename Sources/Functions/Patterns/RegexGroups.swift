@@ -1,6 +1,7 @@
 internal import CRE2
 
-/// Finds what the groups of a pattern match by PostgreSQL's rules, once the whole match is known.
+/// Finds what the capture groups of a regular expression match by PostgreSQL's rules, once the whole match is known.
+/// RE2's own groups can differ from PostgreSQL's if the pattern has alternatives or repeated groups.
 ///
 /// In a sequence each part, from left to right, takes as much as the rest allows. Of alternatives the first that fits
 /// counts; of a repeated group, its last repetition. RE2 says how far a part can reach. Neighbouring parts without
@@ -9,12 +10,12 @@ struct RegexGroups {
     typealias Spans = [Range<Int>?]
 
     private enum Kind {
-        /// It contains no groups.
+        /// A part without groups.
         case plain
         case group(Int, Int)
         /// Two parts, one after the other.
         case sequence(Int, Int)
-        /// The same, but the first has no groups and takes as little as the rest allows.
+        /// Like `sequence`, but the first part has no groups and takes as little as the rest allows.
         case shortest(Int, Int)
         case choice([Int])
         /// Repeated any number of times up to `most`, including none.
@@ -127,7 +128,7 @@ struct RegexGroups {
             }
         case .repeated(let inner, let most):
             if start == end {
-                // Once, if it matches nothing, or not at all.
+                // On an empty span, the part occurs once if it can match the empty text, and otherwise not at all.
                 _ = fit(inner, start, end, text, &spans, &search)
                 fits = true
             } else {

@@ -1,4 +1,5 @@
-/// Functions and operators of ranges.
+/// SQL's functions and operators for range types such as `int4range` and `tstzrange`: constructors, containment and
+/// overlap, bounds, and union, intersection and difference.
 enum RangeFunctions {
     /// `int4range(1, 5)` and `int4range(1, 5, '[]')`.
     static let all: [ScalarFunction] = DataType.ranges.flatMap { type -> [ScalarFunction] in

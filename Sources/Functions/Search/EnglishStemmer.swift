@@ -1,4 +1,5 @@
-/// Porter's second algorithm, in the form that PostgreSQL 15 has. Views depend on its results, so they must never change.
+/// Reduces English words to their stems for full-text search, with Porter's second algorithm in the form that
+/// PostgreSQL 15 has. Views depend on its results, so they must never change.
 struct EnglishStemmer {
     private var word: [Unicode.Scalar]
     /// Where the algorithm's regions R1 and R2 begin.
@@ -34,7 +35,7 @@ struct EnglishStemmer {
     }
 
     private mutating func findRegions() {
-        // A y that counts as a consonant.
+        // Mark each y that counts as a consonant as Y.
         for place in word.indices where word[place] == "y" && (place == 0 || isVowel(place - 1)) { word[place] = "Y" }
         func region(from start: Int) -> Int {
             word.indices.dropFirst(start + 1).first { isVowel($0 - 1) && !isVowel($0) }.map { $0 + 1 } ?? word.count

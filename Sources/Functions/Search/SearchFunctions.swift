@@ -1,11 +1,12 @@
-/// Full-text search. Documents and queries are texts in plans, so only the binder can choose among these functions.
+/// The SQL functions of full-text search. Plans represent a `tsvector` and a `tsquery` as texts, so these functions are
+/// not found by name: the binder, which knows the SQL types, chooses among them.
 package enum SearchFunctions {
     /// The keys of these functions begin with this prefix.
     package static let prefix: String = "search_"
 
     package static let all: [ScalarFunction] = documents + queries + matching
 
-    /// A function from so many texts to a text.
+    /// Makes a function from `count` texts to a text.
     private static func text(
         _ name: String, _ count: Int, _ body: @escaping @Sendable (ArgumentRow) throws(RowFailure) -> [UInt8]
     ) -> ScalarFunction {
@@ -83,7 +84,7 @@ package enum SearchFunctions {
 }
 
 extension ArgumentRow {
-    /// It is the first argument.
+    /// The text search configuration that the first argument names.
     fileprivate var language: SearchLanguage { get throws(RowFailure) { try SearchLanguage(named: string(0)) } }
     fileprivate func vector(_ place: Int) throws(RowFailure) -> SearchVector { try SearchVector(parsing: text(place)) }
     fileprivate func query(_ place: Int) throws(RowFailure) -> SearchQuery { try SearchQuery(parsing: text(place)) }

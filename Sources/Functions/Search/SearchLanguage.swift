@@ -1,4 +1,5 @@
-/// A text search configuration: it turns what people write into documents and queries.
+/// A configuration of full-text search. It turns ordinary text into documents (`tsvector`) and queries (`tsquery`).
+/// `english` stems words and drops stop words, and `simple` keeps all words.
 package enum SearchLanguage: String, Sendable {
     case english, simple
 
@@ -35,9 +36,10 @@ package enum SearchLanguage: String, Sendable {
         return steps
     }
 
-    /// Stems the terms of a query. A stop word goes, and leaves its gap in a phrase.
+    /// Stems the terms of a query. A stop word is removed, and leaves a gap of its width in a phrase.
     func normalised(_ query: SearchQuery) throws(RowFailure) -> SearchQuery {
-        // Without steps, both gaps are the width of what has gone.
+        // `before` and `behind` are the gaps that removed words leave. In a part without steps, both are the part's
+        // whole width.
         typealias Part = (steps: [SearchQuery.Step], before: Int, behind: Int)
         let whole: Part? = query.fold { term in
             (steps(term, isPhrase: true), 0, 0)

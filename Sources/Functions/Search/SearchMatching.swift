@@ -1,16 +1,16 @@
 internal import Glibc
 
-/// Whether a document matches a query, and how well.
+/// Matching and ranking for full-text search: whether a document matches a query (`@@`), and how well (`ts_rank`).
 extension SearchVector {
     /// What a part of a query finds.
     private struct Finding {
-        /// Its answer outside of a phrase.
+        /// Whether the part matches when it is not inside a phrase.
         var holds: Bool
-        /// The positions at which it begins to match. If it `isInverse`, it matches at all others.
+        /// The positions at which the part begins to match. With `isInverse`, it matches at all other positions.
         var starts: Set<Int>
         var isInverse: Bool = false
         var width: Int = 0
-        /// Whether it has met a word without positions. No phrase matches then.
+        /// Whether the part has met a word without positions. No phrase matches then.
         var isVague: Bool = false
 
         var isAnywhere: Bool { isInverse || !starts.isEmpty }

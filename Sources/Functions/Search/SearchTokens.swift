@@ -1,4 +1,5 @@
-/// Splits a text into words, numbers, addresses and paths, in lower case. Views depend on its results, so they must never change.
+/// The tokenizer of full-text search. It splits a text into words, numbers, addresses and paths, in lower case. Views
+/// depend on its results, so they must never change.
 struct SearchTokens {
     /// Only words are stemmed. Each token takes one position.
     private(set) var all: [(text: String, isWord: Bool)] = []
@@ -6,7 +7,7 @@ struct SearchTokens {
 
     /// Longer tokens are left out, as in PostgreSQL.
     private static let bytesMax: Int = 2_046
-    /// How far it looks ahead for the end of an address. So the time stays linear.
+    /// How far the scanner looks ahead for the end of an address. The limit keeps the time linear.
     private static let addressMax: Int = 255
 
     init(_ given: String) {
@@ -64,7 +65,7 @@ struct SearchTokens {
         end(from: start, within: Self.addressMax) { isPlain($0) || $0 > start && has("._-", $0) && isPlain($0 + 1) }
     }
 
-    /// It ends with a point and two or more letters.
+    /// Finds the end of a host name, which ends with a point and two or more letters, and perhaps a port.
     private func host(at start: Int) -> Int? {
         for point in (start..<dotted(from: start)).reversed() where self[point] == "." {
             let last: Int = end(from: point + 1, while: isLatin)

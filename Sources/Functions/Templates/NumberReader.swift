@@ -56,7 +56,8 @@ struct NumberReader {
             digit(isDigit: pattern == "9" || pattern == "0")
             return true
         case ",", "G":
-            // While nothing of a number was read, as PostgreSQL's `num_in` never is here, fill mode looks for no comma.
+            // In fill mode, PostgreSQL skips this pattern unless its flag `num_in` is set, which never happens while
+            // reading.
             if template.isFillMode { return false }
             return text[position] == UInt8(ascii: ",")
         case "L": skipOthers(1)

@@ -1,4 +1,5 @@
-/// A template of to_char and to_number for numbers, with what its patterns add up to (PostgreSQL's NUMDesc).
+/// A parsed template of to_char and to_number for numbers, such as `999D99S`, with the digit counts and flags that its
+/// patterns imply (PostgreSQL's NUMDesc).
 struct NumberTemplate {
     enum SignPosition { case none, before, after }
 

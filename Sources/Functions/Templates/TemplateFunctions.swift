@@ -1,6 +1,7 @@
 import Glibc
 
-/// to_char for numbers, intervals and timestamps, and to_number.
+/// The SQL functions that format and parse by a template: to_char for numbers, intervals and timestamps, and to_number,
+/// to_date and to_timestamp.
 enum TemplateFunctions {
     static let all: [ScalarFunction] = [
         timestamp(.timestamp, "The time by a template of YYYY, MM, DD, HH24, MI, SS, MS, US, Mon, Day and so on.") {

@@ -1,4 +1,4 @@
-/// to_char for timestamps and intervals.
+/// Implements to_char for timestamps and intervals: it writes their fields by a template such as `YYYY-MM-DD HH24:MI`.
 enum TimeFormatter {
     static let monthNames = [
         "January", "February", "March", "April", "May", "June", "July", "August", "September", "October", "November",

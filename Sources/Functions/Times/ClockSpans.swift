@@ -1,5 +1,6 @@
-/// Compares a row's time with a value computed from the clock, such as `ts > date_trunc('month', now()) - interval '1
-/// month'`, and finds when the comparison is true.
+/// A comparison of a row's time with a value computed from the clock, such as `ts > now() - interval '1 month'`. It
+/// finds the spans of clock time in which the comparison is true, so that a view knows when the row enters and leaves
+/// its result.
 ///
 /// The value is a sequence of steps applied to the clock. So the clock times at which it lies in a span are found
 /// backwards, from the last step to the first. There may be several such spans, since adding months is not monotone: 30
@@ -170,7 +171,7 @@ package struct ClockCondition: Hashable, Sendable {
         return overflow ? (length < 0 ? .min : .max) : sum
     }
 
-    /// Both lists are ascending and without overlaps.
+    /// Removes the spans `others` from `spans`. Both lists are ascending and without overlaps.
     private static func subtracting(_ others: [Span], from spans: [Span]) -> [Span] {
         others.reduce(spans) { rest, other in
             rest.flatMap { span -> [Span] in

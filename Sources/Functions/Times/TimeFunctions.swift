@@ -1,4 +1,4 @@
-/// Arithmetic of timestamps and intervals, and windows.
+/// SQL's arithmetic on timestamps and intervals, and the functions that give the bounds of a time's tumbling window.
 package enum TimeFunctions {
     package static let all: [ScalarFunction] = arithmetic + factors + windows + TimeFields.all
 

@@ -1,6 +1,7 @@
 import Glibc
 
-/// Times from parts (make_…), bins, ages, overlaps and justified intervals.
+/// The SQL functions that build times from parts (make_date and its relatives), and date_bin, age, OVERLAPS, isfinite
+/// and justify_interval.
 enum TimeMakers {
     static let all: [ScalarFunction] =
         makers + bins(.timestamp) + bins(.timestamptz) + ages(.timestamp) + ages(.timestamptz) + overlaps(.timestamp)

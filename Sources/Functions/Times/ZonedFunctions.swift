@@ -4,7 +4,7 @@
 package enum ZonedFunctions {
     private static let prefix: String = "zone "
 
-    /// `zone Europe/Berlin|date_trunc(text,timestamp with time zone)`.
+    /// Returns the key of a function in a zone, such as `zone Europe/Berlin|date_trunc(text,timestamp with time zone)`.
     package static func key(_ key: String, in zone: TimeZone) -> String { "\(prefix)\(zone.name)|\(key)" }
 
     /// Begins the key of a cast that reads `03/04/2026` as a day in April: `day first|cast_date(text)`. The rest of the key
@@ -20,7 +20,8 @@ package enum ZonedFunctions {
         return [.text, .character].contains(arguments[0].element ?? arguments[0]) && hasDate(result)
     }
 
-    /// nil if the key names no zone that this machine has.
+    /// Splits a key into its zone and the function's plain key. Returns nil if the key names no zone that this machine
+    /// has.
     package static func split(_ key: String) -> (zone: TimeZone, key: String)? {
         guard key.hasPrefix(prefix), let bar: String.Index = key.utf8.firstIndex(of: UInt8(ascii: "|")),
             let zone: TimeZone = TimeZones.setting(String(key[..<bar].dropFirst(prefix.count)))
