@@ -121,12 +121,14 @@ public struct ConnectorOption: Sendable {
     ///   - help: One sentence.
     ///   - standard: The value if a statement gives none.
     ///   - isRequired: Whether a statement without it is refused.
-    ///   - isSecret: Statements then say where the value is, as `file:PATH` or `env:NAME`. The connector gets the value.
+    ///   - isSecret: Statements then say where the value is, as `file:PATH` or `env:NAME`. The connector gets the
+    ///     value.
     ///   - isOfConnection: Whether `CREATE CONNECTION` can keep it, as for an address.
     ///   - isPath: Whether it names files of the node. A statement with it needs `USAGE ON FILES`.
-    ///   - isAddress: Whether it names a server. A statement with it needs `USAGE ON ADDRESSES`, also with a connection.
-    ///   - changesInPlace: Whether another value gives the same rows, as for a password or a time-out. A change of it then
-    ///     needs no new version.
+    ///   - isAddress: Whether it names a server. A statement with it needs `USAGE ON ADDRESSES`, also with a
+    ///     connection.
+    ///   - changesInPlace: Whether another value gives the same rows, as for a password or a time-out. A change of it
+    ///     then needs no new version.
     public init(
         _ name: String, _ help: String, default standard: String? = nil, isRequired: Bool = false,
         isSecret: Bool = false, isOfConnection: Bool = false, isPath: Bool = false, isAddress: Bool = false,

@@ -12,8 +12,8 @@ internal import CPlugin
 /// }
 /// ```
 ///
-/// If an argument is NULL and its type is not optional, the result is NULL without a call. A thrown error makes the row a
-/// dead letter.
+/// If an argument is NULL and its type is not optional, the result is NULL without a call. A thrown error makes the row
+/// a dead letter.
 public struct ScalarFunction: PluginItem {
     /// The description of the function that the node loads.
     public let definition: ItemDefinition

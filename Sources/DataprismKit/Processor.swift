@@ -94,7 +94,8 @@ public struct ProcessorContext<Output> {
         times.append(now)
     }
 
-    /// Sets a timer for the key. It fires once the watermark has passed its time, whether or not the key gets more rows.
+    /// Sets a timer for the key. It fires once the watermark has passed its time, whether or not the key gets more
+    /// rows.
     ///
     /// A key has at most one timer for each time. A time in the past counts as the present one. A timer that sets
     /// another one must choose a later time, or it fails.

@@ -40,7 +40,8 @@ public struct ProcessorHarness<Logic: Processor> {
         return try run([input], at: [time.microseconds], until: .min)
     }
 
-    /// Lets time pass as the watermark does: fires the timers up to and with this time. Returns the rows that they give.
+    /// Lets time pass as the watermark does: fires the timers up to and with this time. Returns the rows that they
+    /// give.
     ///
     /// - Throws: the first error of the processor.
     @discardableResult

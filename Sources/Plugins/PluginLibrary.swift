@@ -52,7 +52,8 @@ package enum PluginLibrary {
         }
     }
 
-    /// Loads the Python files again, all or none. Returns the keys of their items. Running views keep the code that they have.
+    /// Loads the Python files again, all or none. Returns the keys of their items. Running views keep the code that
+    /// they have.
     package static func reload(_ paths: [String], _ settings: HostSettings) async throws -> Set<String> {
         let all: [PluginRegistry.Entry] = try await DedicatedThread().run { () throws(ConnectorError) in
             var known: [PluginSignature] = []

@@ -14,8 +14,8 @@ struct TextPattern {
     private var foldsCase = false
     /// `_` stands for one byte, not one character.
     private let isOfBytes: Bool
-    /// The literal chunks, one after the other, and where each ends. Only the first and the last may be empty. There are
-    /// none if the pattern has other wildcards than `%`.
+    /// The literal chunks, one after the other, and where each ends. Only the first and the last may be empty. There
+    /// are none if the pattern has other wildcards than `%`.
     private var literals: [UInt8] = []
     private var ends: [Int] = []
     /// Holds a text in lower case.

@@ -325,7 +325,8 @@ package enum TimeFields {
     {
         guard let local = zone.local(time) else { throw .timestampRange }
         let start = try truncated(local, field, name, .timestamptz)
-        // Units shorter than a day use the offset of the time itself, so that an hour that occurs twice stays two hours.
+        // Units shorter than a day use the offset of the time itself, so that an hour that occurs twice stays two
+        // hours.
         let result = field.isWithinDay ? start - (local - time) : zone.instant(start)
         guard let result, result >= Calendar.earliest else { throw .timestampRange }
         return result

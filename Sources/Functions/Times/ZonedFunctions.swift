@@ -7,8 +7,8 @@ package enum ZonedFunctions {
     /// Returns the key of a function in a zone, such as `zone Europe/Berlin|date_trunc(text,timestamp with time zone)`.
     package static func key(_ key: String, in zone: TimeZone) -> String { "\(prefix)\(zone.name)|\(key)" }
 
-    /// Begins the key of a cast that reads `03/04/2026` as a day in April: `day first|cast_date(text)`. The rest of the key
-    /// may name a zone.
+    /// Begins the key of a cast that reads `03/04/2026` as a day in April: `day first|cast_date(text)`. The rest of the
+    /// key may name a zone.
     package static let dayFirstPrefix: String = "day first|"
 
     /// Whether the order of day and month makes a difference to a function.

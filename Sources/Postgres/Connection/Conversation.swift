@@ -182,7 +182,8 @@ final class Conversation {
 
     /// Ends the implicit transaction, if there is one.
     ///
-    /// - Parameter afterError: whether the client has got an error since its last Sync. A cancel must not give it a second one.
+    /// - Parameter afterError: whether the client has got an error since its last Sync. A cancel must not give it a
+    ///   second one.
     private func commit(afterError: Bool = false) async throws(SessionError) {
         if Task.isCancelled, !afterError { throw .cancelledByUser }
         if let notice: String = try await session.endImplicitTransaction().notice { tell(notice) }

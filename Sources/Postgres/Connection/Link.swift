@@ -105,7 +105,8 @@ final class Link: ChannelInboundHandler {
         out.bytes.removeAll(keepingCapacity: out.bytes.capacity <= (out.isFull ? 4 * Output.fullBytes : 8192))
     }
 
-    /// Sends what is in ``out``, and waits until the client takes more, until this task is cancelled, or until the deadline.
+    /// Sends what is in ``out``, and waits until the client takes more, until this task is cancelled, or until the
+    /// deadline.
     func drain(until deadline: ContinuousClock.Instant? = nil) async {
         flush()
         while !channel.isWritable, ending == nil, !Task.isCancelled, deadline.map({ .now < $0 }) ?? true {

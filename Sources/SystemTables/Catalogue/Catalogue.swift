@@ -67,7 +67,8 @@ struct Catalogue: Sendable {
         shows(rule.table) && rule.constraint.target.map(hidden.contains) != true
     }
 
-    /// Whether rows can bypass the constraint or the unique index with this name, although its statement does not say so.
+    /// Whether rows can bypass the constraint or the unique index with this name, although its statement does not say
+    /// so.
     func isBypassed(_ name: String, of relation: Relation?) -> Bool {
         relation.map { objects.catalog.unenforcedRules(of: $0)[name] != nil } ?? false
     }

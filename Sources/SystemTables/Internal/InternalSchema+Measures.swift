@@ -106,8 +106,8 @@ extension SystemContext {
 }
 
 extension QueryPlan {
-    /// The text that the second column of a scan must be equal to, if its only reader is such a filter. Relations of the
-    /// schema `dataprism` have the name there.
+    /// The text that the second column of a scan must be equal to, if its only reader is such a filter. Relations of
+    /// the schema `dataprism` have the name there.
     func name(wantedOf scan: GraphNode) -> String? {
         let readers: [GraphNode] = graph.nodes.filter { $0.inputs.contains(scan.id) }
         guard readers.count == 1, scan.id != output, case .filter(let condition) = readers[0].kind else { return nil }

@@ -2,7 +2,7 @@
 /// same in all values. A *plane* holds the byte at one position of every value.
 ///
 /// ```
-/// the first value | count: u8 | the places of the bytes that vary: u8 × count | for each place, that byte of all values
+/// first value | count: u8 | the places of the bytes that vary: u8 × count | for each place, that byte of all values
 /// ```
 /// Most bytes of counts, sums and times do not vary. Leaving them out is much faster than compressing them.
 enum BytePlanes {

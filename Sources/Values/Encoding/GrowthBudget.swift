@@ -1,7 +1,7 @@
 /// Limits by how many bytes a text may grow while it is decoded.
 ///
-/// A few bytes can stand for a huge value: `1e131071` has 131,072 digits, and `char(n)` pads each element of an array. A
-/// reader takes such bytes from its budget before it allocates them. Growth by a small factor is not counted, so that
+/// A few bytes can stand for a huge value: `1e131071` has 131,072 digits, and `char(n)` pads each element of an array.
+/// A reader takes such bytes from its budget before it allocates them. Growth by a small factor is not counted, so that
 /// the quick reader of records needs no budget and still accepts the same records.
 package struct GrowthBudget {
     /// The limit of a record, a statement or a single value.

@@ -1,5 +1,5 @@
-/// A type of another database that Dataprism lacks. Its values are held as the texts that the database prints, and any text
-/// is accepted. The type tells the binder which comparisons of these texts give the database's results.
+/// A type of another database that Dataprism lacks. Its values are held as the texts that the database prints, and any
+/// text is accepted. The type tells the binder which comparisons of these texts give the database's results.
 /// See `docs/decisions/0137-captured-rows-and-types.md`. This is a stored format.
 package struct UpstreamType: Hashable, Sendable, Codable {
     /// The raw value is the type's name in SQL.
