@@ -75,7 +75,7 @@ package struct AppendValidation: Sendable {
         }
     }
 
-    /// The verdict on some of the records, if none at all is refused.
+    /// Returns the verdict for `count` of these records, or nil if any record of the append is refused.
     package func ofAccepted(count: Int) -> AppendValidation? {
         refusals.isEmpty ? AppendValidation(recordCount: count, tableCount) : nil
     }
@@ -142,7 +142,7 @@ package struct AppendValidation: Sendable {
         for problem in late { refuse(problem, isListed: byFirstTable) }
     }
 
-    /// Ask once for each append, so that the forecast knows its records.
+    /// Predicts which records will be late. Call this once for each append, so that the forecast learns its records.
     package func estimate(_ forecast: LateForecast, _ receipt: AppendReceipt, _ requests: [AppendRequest])
         -> LatenessEstimate
     {

@@ -5,6 +5,10 @@ package import Log
 internal import SQL
 internal import Synchronization
 
+// Lets a query wait until it can see certain writes: those that the setting `wait_for` names by a push's token or by a
+// position in a source's database, or all that the sources have (`wait_for_sources`). Views are updated asynchronously,
+// so without this a client might not read what it has just written elsewhere.
+
 /// The value of the setting `wait_for`: the writes that a session's queries must see.
 package final class AwaitedWrites: Sendable {
     /// The setting's value as the client has written it.
@@ -81,7 +85,7 @@ extension SessionBackend {
         return epoch.map { settings.after.merging(Frontier(epoch: $0)) } ?? settings.after
     }
 
-    /// nil if there is nothing to wait for.
+    /// Waits for an epoch that has the awaited writes, and returns it. Returns nil if there is nothing to wait for.
     fileprivate func epoch(
         withWritesTo relations: [RelationID], _ settings: SessionSettings, before deadline: ContinuousClock.Instant?
     ) async throws(SessionError) -> Epoch? {
@@ -104,7 +108,7 @@ extension SessionBackend {
     private func explain(_ failure: WaitFailure, after limit: Duration) async throws(SessionError) -> SessionError {
         let rights = try await caller.rights()
         let catalog = await catalog().0
-        // Only who may read all rows of a source learns its name, or its errors, which may quote rows.
+        // Only a client that may read all rows of a source learns its name, or its errors, which may quote rows.
         func mayKnow(_ table: RelationID) -> Bool { rights?.allows(.read(table)) != false }
         let time = "\(Int64((limit / .milliseconds(1)).rounded(.up))) ms"
         switch failure {

@@ -2,6 +2,9 @@ internal import SQL
 package import Coordination
 package import Dataflow
 
+// Building a new view from the log can take long. This file reports the progress to the client that waits, and drops
+// the new relations again if the client cancels or the build cannot read its input.
+
 /// Tells a client that waits for views how far they have caught up with the log.
 package struct BuildWatch {
     package var views: [Relation]
@@ -61,7 +64,7 @@ extension SessionBackend {
     ) async throws(SessionError) {
         let created: [Relation] = operations.deployments.map(\.relation)
         guard connection != nil, created.contains(where: \.isQueryable) else { return try await change() }
-        // A cancel must not reach it: whether the change is made would be in doubt.
+        // The change runs in its own task, because after a cancellation nobody would know whether it was made.
         let work: Task<SessionError?, Never> = Task {
             do throws(SessionError) { try await change() } catch { return error }
             return nil
@@ -99,7 +102,7 @@ extension SessionBackend {
                     return
                 }
             }
-            // A task of its own, because this one may have been cancelled.
+            // The drop gets a task of its own, because the present task may have been cancelled.
             let failure: SessionError? = await Task {
                 do throws(SessionError) {
                     try await change([.drop(created.reversed().map(\.id))], after: version)

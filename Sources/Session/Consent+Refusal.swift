@@ -1,5 +1,8 @@
 package import SQL
 
+// Refuses a change whose harmful effects, such as lost rows, the user has not accepted. Each effect has an id, and the
+// user consents by naming that id in `SET accept`, which this file also parses.
+
 extension Consent {
     /// How the refusal of blocked effects begins.
     package static let refusalStart: String = "nothing has changed, because this was not accepted: "

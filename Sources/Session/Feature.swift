@@ -13,10 +13,11 @@ package import SQL
 package protocol Feature: Sendable {
     var statements: [any CustomStatement.Type] { get }
 
-    /// The jobs that the driver should run now. It asks again when the catalog changes.
+    /// Returns the jobs that the driver should run now. The driver asks again when the catalog changes.
     func jobs(in catalog: Catalog, _ sessions: Sessions) -> [JobOrder]
 
-    /// The harmful effects that only the present rows show, of a change that a statement or a COMMIT is about to make.
+    /// Returns the harmful effects of a change that a statement or a COMMIT is about to make, as far as only the
+    /// present rows can show them.
     func effects(of operations: [CatalogOperation], _ catalog: Catalog, _ backend: SessionBackend)
         async throws(SessionError)
         -> [ReleaseEffect]
@@ -37,7 +38,7 @@ extension Feature {
 
 /// Carries out the statements that need new versions of relations.
 package protocol DraftFeature: Feature {
-    /// The draft as a part of a transaction's change. nil if it changes nothing.
+    /// Returns the operations that carry out the draft within a transaction's change, or nil if it changes nothing.
     func operations(of draft: ReleaseDraft, _ catalog: Catalog, _ backend: SessionBackend) async throws(SessionError)
         -> [CatalogOperation]?
 
@@ -61,10 +62,11 @@ package protocol DraftFeature: Feature {
     /// Called when a transaction's rows have reached the relations that it has created. Returns what to tell the client.
     func didCommit(creating created: Set<RelationID>, _ backend: SessionBackend) async -> [String]
 
-    /// Returns what to tell the client, once queries see the new versions. nil if it changes nothing.
+    /// Releases a draft, and waits until queries see the new versions. Returns notices for the client, or nil if the
+    /// draft changes nothing.
     func run(_ draft: ReleaseDraft, _ context: Action.Context) async throws(SessionError) -> [String]?
 
-    /// Releases new versions that are computed from the log. Returns what becomes of other releases.
+    /// Releases new versions that are computed from the log. Returns notes on how that affects other releases.
     func rebuild(_ draft: ReleaseDraft, _ context: Action.Context) async throws(SessionError) -> [String]
 
     /// The operators that a materialized view would get if it were planned now. nil if it would get the same plan.
@@ -84,7 +86,7 @@ package protocol AmendingFeature: Feature {
     func prepare(_ all: [PendingAmendment], acceptsLoss: Bool, _ context: Action.Context) async throws(SessionError)
         -> [AmendedTable]
 
-    /// Returns what to tell the client, once queries see them.
+    /// Applies the amendments, and waits until queries see them. Returns the notice for the client.
     func amend(_ tables: [AmendedTable], acceptsLoss: Bool, _ context: Action.Context) async throws(SessionError)
         -> String
 
@@ -95,8 +97,10 @@ package protocol AmendingFeature: Feature {
 
 /// Gets the answer of a recorded function for a query, which then runs again.
 package protocol FunctionCallingFeature: Feature {
+    /// Gets the answer that `error` reports as missing.
+    ///
     /// - Parameter asked: the messages of the query's earlier tries.
-    /// - Throws: `error` if it cannot help.
+    /// - Throws: `error` if the answer cannot be got for this query.
     func ask(
         for error: SessionError, _ asked: inout Set<[UInt8]>, among read: [RelationID], _ catalog: inout Catalog,
         in session: isolated SQLSession

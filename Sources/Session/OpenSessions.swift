@@ -3,6 +3,9 @@ internal import Log
 internal import SQL
 internal import Synchronization
 
+// Keeps track of the sessions that have a PostgreSQL connection. `pg_stat_activity` lists them from here, and other
+// code uses their entries to cancel a statement, close a connection, or send a notice.
+
 /// What other sessions can see of a session that has a connection, and how they can ask it to cancel or close.
 package final class OpenSession: Sendable {
     /// The values of the column `state` in `pg_stat_activity`.
@@ -23,7 +26,7 @@ package final class OpenSession: Sendable {
         package var stateChange: Int64 = WallClock.microseconds
     }
 
-    /// What is asked of its connection.
+    /// A request to the session's connection.
     package enum Request: Sendable {
         /// Cancel the running statement, if there is one.
         case cancel
@@ -116,13 +119,13 @@ extension SQLSession {
         transaction?.lock == nil ? nil : min(settings.stalledClientLimit, settings.idleInTransactionLimit)
     }
 
-    /// Calls `ending` when the transaction ends, or is rolled back to a savepoint from before now. It is told whether
-    /// the transaction was committed.
+    /// Calls `ending` when the transaction ends, or is rolled back to a savepoint from before now. The argument says
+    /// whether the transaction was committed.
     package func atEndOfTransaction(_ ending: @escaping @Sendable (Bool) -> Void) {
         transaction?.endings.append { _, isCommitted in ending(isCommitted) }
     }
 
-    /// Cursors and COPY need a connection.
+    /// Throws if a session without a connection is given a cursor or a COPY, which need PostgreSQL's protocol.
     func admitTransfers(_ statements: [ParsedStatement]) throws(SessionError) {
         guard connection == nil, let found: ParsedStatement = statements.first(where: { $0.transfer != nil }) else {
             return

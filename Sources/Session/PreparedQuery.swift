@@ -67,9 +67,10 @@ package struct PreparedQuery: Sendable {
         return Catalog(await sessions.runtime.currentCatalog()) == catalog
     }
 
-    /// Runs it at a pinned epoch, or else at the newest one that covers `after`. The limit on a role's queries does not count.
+    /// Runs the query at a pinned epoch, or else at the newest epoch that covers `after`. The run does not count
+    /// against the limit on a role's queries.
     ///
-    /// - Parameter clock: its `now()`, in microseconds since 1970.
+    /// - Parameter clock: the value of `now()`, in microseconds since 1970.
     package func run(
         among sessions: Sessions, at pin: PinnedEpoch? = nil, after: Frontier = Frontier(), clock: Int64
     ) async throws(SessionError) -> Run {
@@ -106,7 +107,7 @@ extension SQLSession {
     /// Binds a query with this session's rights and settings. The arguments stand for `$1` and so on, and are read as
     /// quoted texts are.
     ///
-    /// - Throws: what the query would, and 42809 if the text is no single query.
+    /// - Throws: the errors of binding the query, and SQLSTATE 42809 if the text is not a single query.
     package func preparedQuery(_ text: String, arguments: [String?] = []) async throws(SessionError) -> PreparedQuery {
         let all: ArraySlice<ParsedStatement> = try await statements(text, arguments).rest
         guard all.count == 1, let statement: ParsedStatement = all.first else { throw Self.noSingleQuery }

@@ -4,11 +4,11 @@ package import SQL
 /// A statement that was parsed and described once, and can run many times with other values.
 package final class PreparedStatement: Sendable {
     package let text: String
-    /// The types of `$1` and so on. One that the client has declared has the `oid` that it gave.
+    /// The types of `$1` and so on. A type that the client has declared keeps the `oid` that the client gave.
     package let parameters: [ColumnSchema]
     /// The columns of the result, or nil if the statement returns no rows.
     package let columns: [ColumnSchema]?
-    /// nil for a text without a statement.
+    /// The parsed statement, or nil if the text has none.
     let statement: ParsedStatement?
     /// The statement's plan, or nil if its arguments are put into it as quoted texts.
     let plan: CachedPlan?

@@ -24,7 +24,7 @@ package final class QueryScheduler: Sendable {
         /// How many queries may run in all, including ended ones that have not noticed yet.
         var runningMax = 64
         var shortTime = Duration.milliseconds(250)
-        /// A query that only puts this many rows and bytes in order runs on its caller's thread.
+        /// A query that only has to sort rows, and at most this many rows and bytes, runs on its caller's thread.
         var briefRowsMax = 1_000
         var briefBytesMax = 256 << 10
     }
@@ -86,8 +86,8 @@ package final class QueryScheduler: Sendable {
         measured(query.measure)
     }
 
-    /// Runs a query over its rows. Returns the answer and what its operators did. It ends at its deadline, or when it
-    /// or its task is cancelled.
+    /// Runs a query over the rows that were read for it. Returns the answer and its operators' statistics. The query
+    /// ends at its deadline, or when it or its task is cancelled.
     ///
     /// - Parameter mayUseDisk: whether an answer that exceeds memory is sorted on disk. Its rows are then a stream.
     package func run(
@@ -99,7 +99,7 @@ package final class QueryScheduler: Sendable {
         try query.hold(scans)
         try await takePlace(query)
         let longFrom = ContinuousClock.now + limits.shortTime
-        // A role's limit of memory also limits its answers.
+        // A role's limit of memory is also meant to limit the size of its answers, so these never spill to disk.
         let disk: ColdDisk? = mayUseDisk && query.share == nil ? ColdDisk.shared : nil
         let outcome = await withTaskCancellationHandler {
             await withCheckedContinuation { continuation in
@@ -121,7 +121,7 @@ package final class QueryScheduler: Sendable {
         return try outcome.get()
     }
 
-    /// Waits for a place among the short queries. None keeps one for longer than `shortTime`.
+    /// Waits for a place among the short queries. No query keeps its place for longer than `shortTime`.
     private func takePlace(_ query: RunningQuery) async throws(SessionError) {
         while true {
             let now = ContinuousClock.now
@@ -278,7 +278,8 @@ package final class RunningQuery: Sendable {
         signal.notify()
     }
 
-    /// `longFrom` is nil if the query has no thread of its own. Then it never becomes a long one.
+    /// Runs the plan on the calling thread. `longFrom` is the time at which the query becomes a long one. It is nil if
+    /// the query has no thread of its own, and then the query never becomes long.
     fileprivate func run(
         _ plan: QueryPlan, _ scans: [RelationID: [Delta]], _ pages: [RelationID: any RowPages] = [:],
         disk: ColdDisk? = nil, longFrom: ContinuousClock.Instant?
@@ -297,7 +298,7 @@ package final class RunningQuery: Sendable {
                 },
                 clock: { Int64((ContinuousClock.now - self.began) / .nanoseconds(1)) }, observe: { statistics = $0 })
             let stateBytes: Int = statistics.reduce(0) { $0 + $1.stateBytes }
-            // A quick query may end before anybody has looked at its state.
+            // A quick query may end before the runner has checked its memory, so the final state is checked here.
             if let error: QueryError = exceedsLimit(stateBytes) { throw error }
             state.withLock { $0.stateBytes = stateBytes }
             memory.become(.answers)

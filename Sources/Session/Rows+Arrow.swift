@@ -3,13 +3,16 @@ internal import Lake
 internal import SQL
 internal import Synchronization
 
-/// Results as streams in Arrow's IPC format, for clients that make frames of them.
+// Converts a query's result into a stream in Apache Arrow's IPC format, for clients that load results into data frames.
+// The stream travels as rows with a single `bytea` column.
+
 extension Rows {
     package static let arrowColumns: [ColumnSchema] = [ColumnSchema(name: "arrow", type: .bytea)]
 
-    /// Takes over these rows, and returns ones with ``arrowColumns``. Their values together are the stream.
+    /// Consumes these rows, and returns rows with ``arrowColumns`` whose values together are the Arrow stream.
     ///
-    /// The rows that are there already are converted at once. So a value that does not fit is an error before anything is sent.
+    /// The rows that are already there are converted at once, so that a value which does not fit is an error before
+    /// anything is sent.
     package func asArrow(style: TextStyle) throws(SessionError) -> Rows {
         guard !isEndless else {
             throw SessionError(
@@ -30,7 +33,7 @@ extension Rows {
 }
 
 private final class ArrowChunks: Sendable {
-    /// nil after the stream's end.
+    /// The writer of the stream, or nil after the stream's end.
     private let writer: Mutex<ArrowStreamWriter?>
     private let style: TextStyle
 
@@ -46,7 +49,7 @@ private final class ArrowChunks: Sendable {
         PostgresType.title(oid: column.oid, typmod: Int(column.typmod)) ?? column.declaredType
     }
 
-    /// One row with the stream's next bytes. nil ends the stream, and gives nil from then on.
+    /// Returns one row with the stream's next bytes. A nil `batch` ends the stream, and later calls return nil.
     func chunk(of batch: Delta?) throws(SessionError) -> Delta? {
         do {
             let bytes: [UInt8]? = try style.apply { try writer.withLock { try $0?.write(batch) } }

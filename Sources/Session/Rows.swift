@@ -5,7 +5,7 @@ internal import Synchronization
 /// holds less of the node's memory the more of it has been sent.
 package final class Rows: Sendable {
     package let columns: [ColumnSchema]
-    /// The rows that were there at once. A stream has more.
+    /// The number of rows that were available when the result was made. A stream has more.
     package let count: Int
     /// Produces the following batches on demand. Its work ends when this object is released.
     private let stream: (@Sendable () async throws(SessionError) -> Delta?)?
@@ -71,7 +71,7 @@ package final class Rows: Sendable {
         return try await stream?()
     }
 
-    /// The next of the rows that were there at once.
+    /// Takes the next batch of the rows that were available when the result was made. This never waits.
     package func next() -> Delta? {
         rest.withLock { rest in
             guard let batch = rest.batches.popLast() else { return nil }

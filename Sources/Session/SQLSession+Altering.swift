@@ -3,6 +3,9 @@ package import Dataflow
 internal import Log
 package import SQL
 
+// The session's part in altering a table that has rows. It checks that the rows fit the new definition and any new
+// constraints, and lets a transaction read the rows of a table that it has just altered.
+
 extension SQLSession {
     /// Refuses a change of a table that its rows do not fit.
     func checkRows(for draft: ReleaseDraft, _ catalog: Catalog) async throws(SessionError) {
@@ -64,8 +67,8 @@ extension SQLSession {
 }
 
 extension SQLSession {
-    /// Begins a transaction that keeps writers out of the constraints' tables and the `others`, and refuses if a row breaks a
-    /// constraint.
+    /// Begins a transaction that keeps writers out of the constraints' tables and the `others`. Throws if a row breaks
+    /// one of the `added` constraints.
     package func lockAndCheck(_ added: [NewConstraint], alsoLocking others: [Relation]) async throws(SessionError) {
         let locked: [Relation] = added.flatMap(\.tables) + others
         try await execute("BEGIN")

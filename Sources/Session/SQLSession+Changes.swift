@@ -4,7 +4,9 @@ internal import Dataflow
 internal import Log
 internal import SQL
 
-/// Statements that change the catalog.
+// Runs a statement outside of any transaction. Most of this file is about CREATE, DROP and ALTER, which then change the
+// catalog at once, and are bound again if another change came first.
+
 extension SQLSession {
     func executeAtOnce(
         _ statements: ArraySlice<ParsedStatement>, _ first: ParsedStatement
@@ -78,7 +80,7 @@ extension SQLSession {
             hint: "Let it read a materialized view that has them, or first SET accept_loss = on.")
     }
 
-    /// Names each relation once, however many of its versions are dropped.
+    /// Returns the result of a DROP. It names each relation once, however many of its versions are dropped.
     func result(ofDropping ids: [RelationID], _ catalog: Catalog) -> StatementResult {
         let named: [RelationID] = ids.filter { catalog[$0]?.inactive?.serving.map(ids.contains) != true }
         let seen: Catalog = catalog.limited(to: rights)
@@ -104,7 +106,7 @@ extension SQLSession {
         others: for statement in others.prefix(while: { $0.command == nil && !$0.isWrite && $0.words(1) != ["alter"] })
         {
             switch try await bind(statement, catalog) {
-            // The statements wait together, or return at once together.
+            // Relations are created in one change only if all of them wait for their rows, or none does.
             case .create(let deployment, _) where deployment.isBackground == first.isBackground: add(deployment)
             case .nothing(let notice): results.append(StatementResult(.skipped, notice: notice))
             default: break others

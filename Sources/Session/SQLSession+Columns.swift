@@ -3,9 +3,13 @@ internal import Coordination
 internal import Dataflow
 package import SQL
 
+// Completes a `CREATE SOURCE` that names no columns, by asking the external system which columns its table or topic
+// has. The statement is rewritten with these columns before it is bound.
+
 extension SQLSession {
-    /// The statement with the source's columns, if it creates one and names none. If the same statement has made a table
-    /// that is still there, it gets that one's columns, so a pipeline file does not change by itself.
+    /// Returns the statement with the source's columns, if it creates a source and names none. If the same statement
+    /// has made a table that still exists, that table's columns are used, so that a pipeline file does not change by
+    /// itself.
     package func withColumns(_ statement: ParsedStatement, _ catalog: Catalog) async throws(SessionError)
         -> ParsedStatement
     {
@@ -26,12 +30,13 @@ extension SQLSession {
             connectors.copiesTables(old),
             [Connection.option, "table"].allSatisfy({ old.options[$0] != nil && old.options[$0] == draft.options[$0] })
         {
-            // Its columns follow the database by themselves, and their defaults are the values of earlier rows.
+            // The source's columns follow the database automatically, and their defaults are the values of earlier
+            // rows.
             text = statement.completed(
                 with: existing.columns.filter { !declined.contains($0.name) },
                 key: old.primaryKey.map { old.columns[$0].name }, of: draft)
         } else {
-            // The look at the other side needs the same rights as the source.
+            // Asking the external system needs the same rights as creating the source.
             let caller: Caller = backend.caller
             let rights: Rights? = try await backend.caller.rights()
             try await caller.require(
@@ -39,7 +44,8 @@ extension SQLSession {
             do throws(ConnectorError) {
                 let found: FoundColumns = try await connectors.columns(for: draft)
                 var columns: [ColumnSchema] = found.columns.filter { !declined.contains($0.name) }
-                // Nodes of the release before know no upstream types, and take a column of addresses for too narrow.
+                // Nodes of the previous Dataprism version know no upstream types, and take a column of addresses for
+                // too narrow.
                 for place in columns.indices
                 where catalog.hasFormerNodes && columns[place].modifier?.isFoundInDatabases == true {
                     columns[place].modifier = nil

@@ -4,7 +4,9 @@ internal import Dataflow
 internal import Log
 internal import SQL
 
-/// Statements about the session itself.
+// Runs the statements that concern the session itself instead of data or definitions, such as SET, RESET, DISCARD,
+// PREPARE and DEALLOCATE.
+
 extension SQLSession {
     func execute(_ command: SessionCommand) async throws(SessionError) -> StatementResult {
         switch command {
@@ -13,7 +15,7 @@ extension SQLSession {
             try await admitWork()
             return StatementResult(.skipped)
         case .set(let name, let text, let saysLocal):
-            // Over HTTP, it holds for the rest of the request if no transaction is open.
+            // Over HTTP, SET LOCAL holds for the rest of the request if no transaction is open.
             let isLocal: Bool = saysLocal && (beginsImplicitly || isInTransaction)
             try set(name, to: text, isLocal: isLocal)
             if name.lowercased() == "default_text_search_config", text?.hasSuffix("english") == false {
@@ -25,7 +27,7 @@ extension SQLSession {
         case .reset(let name):
             let role: String? = settings.facts.role
             if let name { try set(name, to: nil, isLocal: false) } else { resetSettings() }
-            // As in PostgreSQL, ALL leaves the role.
+            // As in PostgreSQL, RESET ALL does not reset the role.
             if name == nil { try set("role", to: role ?? "none", isLocal: false) }
             return StatementResult(.session("RESET"))
         case .discardAll:

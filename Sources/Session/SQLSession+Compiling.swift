@@ -4,7 +4,10 @@ internal import Dataflow
 internal import Log
 internal import SQL
 
-/// The way from a parsed statement to its meaning.
+// Binds a parsed statement: resolves its names, plans it under the session's settings, and checks the client's rights.
+// Compiling runs on the compiler's threads and within the statement's time limit, so that it cannot block the session's
+// thread.
+
 extension SQLSession {
     /// When a statement that begins now must end.
     package var deadline: ContinuousClock.Instant {
@@ -12,7 +15,7 @@ extension SQLSession {
         return settings.deadline.map { min($0, own) } ?? own
     }
 
-    /// Every statement passes here, and is refused unless the client may run it now.
+    /// Binds a statement, and throws unless the client may run it now.
     func bind(_ statement: ParsedStatement, _ given: Catalog) async throws(SessionError) -> BoundStatement {
         let catalog: Catalog = statement.createsTemporary ? temporary.added(to: given) : withTemporary(given)
         rights = try await backend.caller.rights()
@@ -63,8 +66,8 @@ extension SQLSession {
         return try await release(draft, of: statement, temporary.removed(from: catalog))
     }
 
-    /// Compiles a text of this size on one of the compiler's threads, until the statement's time is over. Without a
-    /// text, it compiles at once.
+    /// Runs `body` on one of the compiler's threads, until the statement's time is over. `bytes` is the size of the
+    /// text to compile. If it is nil, `body` runs at once on the calling thread.
     func compile<Value: Sendable>(
         bytes: Int?, _ body: @escaping @Sendable () throws(SQLError) -> Value
     ) async throws(SessionError) -> Value {

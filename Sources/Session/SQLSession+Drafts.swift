@@ -3,8 +3,13 @@ internal import Dataflow
 internal import Log
 internal import SQL
 
+// Connects sessions with releases. A statement that needs new versions of relations, such as `CREATE OR REPLACE`,
+// compiles to a draft, which is run as a release: the new versions are built beside the old ones, and then take their
+// names.
+
 extension SQLSession {
-    /// A transaction that pins an epoch also stays with the versions that served at first, as long as they are kept.
+    /// Returns the catalog for a query. A transaction that pins an epoch also stays with the versions that served at
+    /// its first query, as long as those are kept.
     func sameVersions(as newest: Catalog) -> Catalog {
         guard let transaction, transaction.isolation.pinsEpoch else { return newest }
         let first: Catalog = transaction.firstCatalog ?? newest
@@ -29,7 +34,7 @@ extension SQLSession {
         let draft: ReleaseDraft = moved
         try await checkRows(for: draft, catalog)
         let feature: any DraftFeature = try backend.sessions.features.first((any DraftFeature).self)
-        // A release of its own would wait for the locks that the transaction has.
+        // A separate release would wait for the locks that the transaction holds.
         if let transaction, !transaction.isImplicit || !transaction.work.isEmpty || transaction.lock != nil {
             guard let operations: [CatalogOperation] = try await feature.operations(of: draft, catalog, backend) else {
                 return .nothing(notice: "nothing changes, skipping")

@@ -2,10 +2,10 @@ internal import Coordination
 internal import Dataflow
 internal import SQL
 
-/// Queries over materialized views in which rows have failed.
-///
-/// A query cannot hold back single results as a view does, because a view keeps only the text of its failed rows. So a query
-/// fails as a whole if it would take such a row for absent, as it does if one of its own expressions fails.
+// Decides what a query does when it reads a materialized view in which rows have failed, and are therefore missing.
+// A query cannot hold back single results as a view does, because a view keeps only the text of its failed rows. So a
+// query fails as a whole if it would take such a row for absent, as it does if one of its own expressions fails.
+
 extension SQLSession {
     /// What a query's rows are used for.
     package enum RowsUse {
@@ -15,8 +15,8 @@ extension SQLSession {
         case written
     }
 
-    /// Refuses the query if a failed row could make its rows wrong. Returns a notice if it may only lack rows, or counts what a
-    /// view shows.
+    /// Throws if a failed row could make the query's rows wrong. Returns a notice if the query may only lack rows, or
+    /// only counts the rows that a view shows.
     func checkFailedRows(of plan: QueryPlan, _ read: ViewRead, for use: RowsUse, in catalog: Catalog)
         throws(SessionError) -> String?
     {

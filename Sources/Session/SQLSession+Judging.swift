@@ -3,6 +3,10 @@ package import Dataflow
 internal import Log
 internal import SQL
 
+// Tells the sender of a push which of its records were refused as late. Lateness depends on the earlier records of a
+// partition, so it is known for sure only after the table has read the records. This looks them up among the table's
+// dead letters.
+
 extension SQLSession {
     /// Waits until the records of an append are judged, and adds the late ones to the verdict.
     package func judged(

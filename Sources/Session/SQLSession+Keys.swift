@@ -2,6 +2,9 @@ internal import Coordination
 internal import Dataflow
 internal import Log
 
+// Looks up a table's committed rows by their primary keys, without compiling a query. Writes use this to find the rows
+// that they replace or conflict with.
+
 extension SQLSession {
     /// Returns the committed rows of a table that have these keys, with the table's ``TableSchema/sourceColumns``.
     /// `keys` has one column for each column of the primary key.

@@ -4,12 +4,15 @@ internal import Dataflow
 internal import Log
 internal import SQL
 
-/// Runs SQL's `PREPARE` and `EXECUTE`. They share their named statements with the extended query protocol.
+// Runs SQL's `PREPARE` and `EXECUTE`. They share their named statements with PostgreSQL's extended query protocol,
+// which is in SQLSession+Preparing.swift.
+
 extension SQLSession {
     func prepare(_ text: String, named name: String, types: [ColumnSchema]) async throws(SessionError) {
         let made: PreparedStatement
         do {
-            // Over HTTP, a statement is only its text: it need not fit before it runs, and arguments are like literals.
+            // Over HTTP, only the statement's text is kept. It is not bound before it runs, and its arguments act as
+            // literals.
             if !beginsImplicitly, types.isEmpty, let statement = try await statements(text, nil).rest.first {
                 let parameters: [ColumnSchema] = Array(repeating: Self.anyText, count: statement.parameterCount)
                 made = PreparedStatement(text, statement, parameters: parameters, columns: nil, plan: nil)
@@ -27,7 +30,7 @@ extension SQLSession {
         async throws(SessionError) -> StatementResult
     {
         let known: PreparedStatement = try statement(named: name)
-        // It could lead back to itself.
+        // An EXECUTE of another EXECUTE could lead back to itself.
         let executes: Bool = if case .execute? = known.command { true } else { known.statement?.explainedCall != nil }
         if executes {
             throw SessionError(.statement, .featureNotSupported, "EXECUTE of another EXECUTE is not supported")

@@ -4,7 +4,10 @@ package import Dataflow
 internal import Log
 internal import SQL
 
-/// Reads of earlier epochs: `as_of`, and the epoch that a transaction has pinned.
+// Lets a session read an earlier epoch than the newest: the one that the setting `as_of` names, or the one that a
+// transaction has pinned with its first query. Old epochs may hold rows that the client's present rights do not cover,
+// so the checks for that are here too.
+
 extension SQLSession {
     /// Whether queries see the newest epoch.
     package var readsNewest: Bool { settings.asOf == nil && !pinsEpoch }
@@ -57,7 +60,8 @@ extension SQLSession {
 
     static let rightsAreNewer: String = "your rights on a relation have changed"
 
-    /// The catalog without the relations whose former rows the session would read, although its client may not.
+    /// Returns a catalog that refuses the relations whose former rows the session would read, although its client may
+    /// not.
     func hidingFormerRows(in limited: Catalog) -> Catalog {
         guard let refusal = limited.refusal, let lack = lackForFormerRows(in: limited) else { return limited }
         var catalog: Catalog = limited
@@ -65,14 +69,15 @@ extension SQLSession {
             guard use == .read || use == .readDeadLetters, let reason: String = lack(id) else {
                 return refusal(use, id)
             }
-            // Whoever may read nothing of it learns that first.
+            // A client that may read nothing of the relation gets that reason first.
             return limited.restriction?(id) == nil ? refusal(use, id) ?? reason : reason
         }
         catalog.restriction = { lack($0) == nil ? limited.restriction?($0) : nil }
         return catalog
     }
 
-    /// Says why the client may not read a relation at the session's epoch. nil if that is the newest one.
+    /// Returns a function that says why the client may not read a relation at the session's epoch. The result is nil if
+    /// no such check is needed.
     private func lackForFormerRows(in limited: Catalog) -> (@Sendable (RelationID) -> String?)? {
         if settings.asOf != nil { return { limited.refusal?(.history, $0) } }
         guard let first: Policy = transaction?.firstPolicy, let rights, first !== rights.policy else { return nil }

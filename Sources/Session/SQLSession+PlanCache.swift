@@ -4,10 +4,11 @@ internal import Dataflow
 internal import Log
 internal import SQL
 
-/// Plans a statement for one run. A prepared statement keeps its plan, and is planned again only when something that
-/// the plan depends on has changed, or when the plan does not fit the run's arguments.
+// Plans a statement for one run. A prepared statement keeps its plan, and is planned again only when something that the
+// plan depends on has changed, or when the plan does not fit the run's arguments.
+
 extension SQLSession {
-    /// The meaning of a statement for this run.
+    /// Returns the bound statement for this run.
     ///
     /// - Parameter limited: the catalog as far as the client may use its present rows.
     func plan(_ given: ParsedStatement, _ limited: Catalog) async throws(SessionError) -> BoundStatement {
@@ -19,10 +20,11 @@ extension SQLSession {
         return bound.withPolicies(at: WallClock.microseconds)
     }
 
-    /// The meaning of a prepared statement is kept, and gets the values of this run.
+    /// Reuses a prepared statement's cached plan with this run's values if it can, and otherwise compiles the
+    /// statement.
     private func planOnce(_ given: ParsedStatement, _ catalog: Catalog) async throws(SessionError) -> BoundStatement {
         guard let (kept, values) = given.kept else { return try await compile(given, catalog) }
-        // Such a plan is only for this one run.
+        // A plan with answers of recorded functions, or with rights on the past, is valid for this run only.
         guard catalog.answers.isEmpty, settings.asOf == nil || rights == nil else {
             var own: ParsedStatement = given
             own.parameters = Parameters(
@@ -42,7 +44,8 @@ extension SQLSession {
         if entry == nil || entry?.bound != nil {
             statement.parameters = found
             do { general = try await compile(statement, catalog) } catch {
-                // With the values in their places, the statement may fit after all. If not, that error is the plainer one.
+                // With the values as literals, the statement may compile after all. If not, that error is the clearer
+                // one.
                 guard !values.isEmpty, error.code != .queryCanceled else { throw error }
             }
             made = general?.given(values)
@@ -57,7 +60,8 @@ extension SQLSession {
         return bound
     }
 
-    /// Catalogs that share their memory are compared in no time.
+    /// Returns a number that changes whenever the catalog, the rights or a setting that plans depend on changes. This
+    /// is cheap, because catalogs that share their memory compare at once.
     func generation(of given: Catalog) -> Int {
         let catalog: Catalog = withTemporary(given)
         let isSame: Bool =
@@ -71,7 +75,8 @@ extension SQLSession {
         return prepared.generation
     }
 
-    /// Drivers prepare the statement again when they see this routine's name.
+    /// The error for a prepared statement whose columns have changed. PostgreSQL's client libraries prepare the
+    /// statement again when they see this routine's name.
     static var changedResult: SessionError {
         var error: SessionError = SessionError(
             .statement, .featureNotSupported, "cached plan must not change result type")

@@ -4,6 +4,10 @@ package import Dataflow
 internal import Log
 internal import SQL
 
+// Prepares, describes and runs statements for PostgreSQL's extended query protocol, in which a client parses a
+// statement once and runs it with different arguments. SQL's `PREPARE` and `EXECUTE` build on this, in
+// SQLSession+NamedStatements.swift.
+
 /// What a session keeps for its prepared statements.
 struct Preparations {
     var named: [String: PreparedStatement] = [:]
@@ -11,9 +15,10 @@ struct Preparations {
     var bytes: Int = 0
     /// Statements without a name that may come again, with the types that were declared, by their text.
     var recent: [String: (declared: [UInt32], statement: PreparedStatement)] = [:]
-    /// Texts such as `COMMIT`. Reaching the parser's thread takes longer than running them.
+    /// Parsed transaction commands such as `COMMIT`, by their text. Reaching the parser's thread would take longer than
+    /// running them.
     var commands: [String: ParsedStatement] = [:]
-    /// All that plans depend on, and a number that changes with it.
+    /// Everything that the session's plans depend on. `generation` is raised whenever this changes.
     var basis: (catalog: Catalog, policy: Policy?, session: SessionFacts?, style: TextStyle, searchPath: [String])?
     var generation: Int = 0
 
@@ -33,8 +38,6 @@ struct Preparations {
     mutating func removeAll() { (named, bytes, recent) = ([:], 0, [:]) }
 }
 
-/// Prepares, describes and runs statements for the extended query protocol. SQL's `PREPARE` and `EXECUTE` build on
-/// this, in `SQLSession+NamedStatements.swift`.
 extension SQLSession {
     /// Parses and describes one statement. `parameterOIDs` are the types that the client declares; 0 leaves one open.
     /// With a `name` that is not empty, the session keeps it until it is deallocated.
@@ -98,7 +101,7 @@ extension SQLSession {
     // MARK: Describing
 
     private static func parameter(_ oid: UInt32, number: Int) throws(SessionError) -> ColumnSchema? {
-        // 705 is `unknown`. An enum is known by its place, too.
+        // 705 is the OID of `unknown`. An enum's type is inferred from the parameter's place too.
         guard oid != 0, oid != 705, oid < Relation.firstOID else { return nil }
         guard let type: DataType = DataType(oid: oid) else {
             throw SessionError(
@@ -194,7 +197,7 @@ extension SQLSession {
         guard statement.command == nil else { return nil }
         let words: [String] = statement.words(2)
         switch words.first {
-        // It changes nothing, and its columns may depend on what it finds.
+        // SHOW changes nothing, and its columns may depend on what it finds. So it is simply run.
         case "show": return try await execute([statement]).first?.rows?.columns
         case "explain" where statement.own == nil: return Self.explanation([]).rows?.columns
         default:

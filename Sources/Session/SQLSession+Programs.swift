@@ -5,10 +5,12 @@ internal import Log
 internal import SQL
 internal import Synchronization
 
-/// Prepared queries that run as a ``QueryProgram``. As a rule, they do so from beginning to end on the connection's thread.
-///
-/// Whatever is unusual goes to the ordinary path: an error, a wait, a warning or many rows. So only that path has rules for
-/// these, and a program's answer is always one that it would have given.
+// The fast path for prepared queries. A simple query runs as a `QueryProgram`, which looks its rows up directly, and as
+// a rule runs from beginning to end on the connection's thread.
+// Anything unusual falls back to the ordinary path, which is `SQLSession.query`: an error, a wait, a warning or many
+// rows. So only the ordinary path has rules for these cases, and a program's answer is always one that it would have
+// given.
+
 extension SQLSession {
     /// The most bytes of rows that are sent without asking whether the client reads them.
     private static let bytesAtOnceMax: Int = 256 << 10
@@ -19,8 +21,8 @@ extension SQLSession {
         prepared.named[name].flatMap { $0.command != nil || $0.shared.hasProgram ? $0 : nil }
     }
 
-    /// The rows of a query, if nothing has to be waited for. It begins no implicit transaction. nil if the statement must be
-    /// executed.
+    /// Returns the rows of a query, if nothing has to be waited for. It begins no implicit transaction. Returns nil if
+    /// the statement must be executed in the ordinary way.
     ///
     /// - Parameter limit: with so many rows, the client's portal would be suspended. 0 for no limit.
     package func rowsAtOnce(_ known: PreparedStatement, _ values: [Datum], below limit: Int) -> [Delta]? {
@@ -93,8 +95,8 @@ extension SQLSession {
         return StatementResults(session: self, answered: result)
     }
 
-    /// The plan for a query whose arguments are texts, with their values. nil unless these mean what they would as quoted
-    /// texts in the query.
+    /// Returns the shared plan for a query whose arguments are texts, and the arguments' values. Returns nil unless
+    /// these values mean what they would as quoted texts in the query.
     func sharedPlan(of text: String, arguments: [String?]) async -> (SharedPlan, [Datum], Catalog)? {
         do throws(SessionError) { rights = try await backend.caller.rights() } catch { return nil }
         let catalog: Catalog = await backend.catalogForQueries()
@@ -156,7 +158,7 @@ extension SQLSession {
         var result = StatementResult(.rows(Rows(answer, reservation), of: .select))
         result.zone = settings.style.zone
         result.epoch = ticket.epoch
-        // PostgreSQL's protocol has no place for it.
+        // PostgreSQL's protocol has no place for the frontier.
         if connection == nil { result.frontier = ticket.frontier }
         result.limit(to: rights, reading: plan.relations)
         return result
@@ -224,7 +226,7 @@ struct RunLimits {
     private let memory: RoleUse.Share?
     private let payers: [RoleShare]
 
-    /// nil if a limit is reached. The ordinary path then refuses the query, or slows it down.
+    /// Fails if a limit is reached. The ordinary path then refuses the query, or slows it down.
     ///
     /// - Parameter takesPlace: whether the run counts among the role's queries.
     init?(_ rights: Rights?, _ use: RoleUse, takesPlace: Bool = true) {

@@ -4,9 +4,13 @@ package import Dataflow
 internal import Log
 package import SQL
 
-/// Statements that read rows.
+// The ordinary path of a query: it binds the query, reads the rows of its relations at one epoch, and has
+// `QueryScheduler` compute the answer from them. SQLSession+Programs.swift has the fast path for simple prepared
+// queries.
+
 extension SQLSession {
-    /// Runs a query with the names that have taken effect. If a relation goes between binding and reading, its name may stand for another one by then.
+    /// Binds and runs a query. The query is bound again if one of its relations goes between binding and reading,
+    /// because the name may stand for another relation by then.
     func answer(_ query: ParsedStatement) async throws(SessionError) -> StatementResult {
         let end: ContinuousClock.Instant = min(deadline, .now + Self.switchLimit)
         var asked: Set<[UInt8]> = []
@@ -36,9 +40,9 @@ extension SQLSession {
         }
     }
 
-    /// Runs a query. The parts that look at rows one by one run where the rows are.
-    /// It sees tables with the `own` rows of its transaction. With `check`, it minds the failed rows of the views that it reads.
-    /// With `isRerun`, it runs for a ``PreparedQuery``, and does not count among its role's queries.
+    /// Runs a query's plan. The parts that look at rows one by one run on the workers that hold the rows.
+    /// The query sees tables with the `own` rows of its transaction. With `check`, it checks the views that it reads
+    /// for failed rows. With `isRerun`, it runs for a ``PreparedQuery``, and does not count among its role's queries.
     package func query(
         _ plan: QueryPlan, _ relations: [RelationID], isExplained: Bool, isLookUp: Bool = false,
         isRerun: Bool = false, own: [RelationID: UncommittedRows] = [:], pin: PinnedEpoch? = nil,
@@ -118,7 +122,8 @@ extension SQLSession {
         return (result, answer.statistics)
     }
 
-    /// Later queries cover this read. One of the newest epoch has covered all that the session had seen before.
+    /// Notes a read, so that later queries see nothing older. A read of the newest epoch covers all that the session
+    /// had seen before.
     func note(_ read: ViewRead, isNewest: Bool) {
         let point = Frontier(epoch: read.epoch)
         seen = isNewest && read.hold == nil ? point : seen.merging(point)
@@ -128,7 +133,7 @@ extension SQLSession {
     private func finish(
         _ query: RunningQuery, _ plan: QueryPlan, _ read: ViewRead, of relations: [RelationID]
     ) async throws(SessionError) -> (rows: Rows, statistics: [OperatorStatistics]) {
-        // The errors of a stream go to the client as they are.
+        // A stream's errors reach the client unfiltered, so there is no stream if a policy's error could quote a row.
         guard let (id, pages) = read.scans.first, let scan = pages as? TableScan,
             await !backend.sessions.policiesCanFail(on: relations, for: backend.caller.client, rights),
             let stream: TableStream = TableStream(scan, then: plan, own: read.rows[id] ?? [])

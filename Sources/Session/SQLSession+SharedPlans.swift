@@ -3,7 +3,10 @@ internal import Coordination
 internal import Dataflow
 internal import SQL
 
-/// Finds the plan of a prepared query among those that the node's sessions share, or makes it.
+// Finds the plan of a prepared query in the cache that all sessions of the node share, or makes it and adds it there.
+// So many connections that send the same text plan it only once. The "ordinary path" is the fallback, in which a
+// session plans and runs the query by itself.
+
 extension SQLSession {
     private var plans: SharedPlans { backend.sessions.plans }
 
@@ -18,7 +21,7 @@ extension SQLSession {
     }
 
     private func key(_ text: String, _ types: [ColumnSchema?], _ catalog: Catalog) -> SharedPlans.PlanKey {
-        // Most users have no schema of their own, so their names mean nothing in the path.
+        // `$user` is resolved only if a schema may have the user's name, so that most users get the same key.
         let user: String = settings.user
         let namesSchema: Bool =
             catalog.namespaces[user] != nil || user.hasPrefix("pg_")
@@ -28,8 +31,8 @@ extension SQLSession {
             searchPath: namesSchema ? settings.schemas : settings.searchPath)
     }
 
-    /// The plan that tells the parameters and columns of a text, and that as a rule serves all values. nil if the text is no
-    /// single query, or if anything is wrong with it. The ordinary path then says what.
+    /// Returns the plan that describes a text's parameters and columns, and that as a rule serves all values. Returns
+    /// nil if the text is not a single query, or has an error. The ordinary path then reports that error.
     ///
     /// Call it with the client's present ``rights``.
     func describeShared(_ text: String, declared: [ColumnSchema?], _ catalog: Catalog) async -> SharedPlan? {
@@ -48,7 +51,7 @@ extension SQLSession {
                 made = try await makePlan(statement, declared + repeatElement(nil, count: open), nil, catalog)
             }
         } catch {
-            // Another client, or the next try, may have more luck.
+            // A failure is cached only if it lies in the text. Another client, or the next try, may succeed otherwise.
             guard error.origin == .statement, error.code != .insufficientPrivilege else { return nil }
         }
         plans.add(made, for: key, catalog)
@@ -63,8 +66,8 @@ extension SQLSession {
         return word.isEmpty || ["select", "with", "table", "values"].contains(word)
     }
 
-    /// The plan for a run with these values, if the planner needs one of them as a constant, or if `describeShared` has
-    /// given the plan under other rights or definitions.
+    /// Returns the plan for a run with these values. It is needed if the planner must treat one of the values as a
+    /// constant, or if the rights or definitions have changed since `describeShared` gave its plan.
     func sharedPlan(
         of statement: ParsedStatement, _ parameters: [ColumnSchema], _ values: [Datum], _ catalog: Catalog
     ) async -> SharedPlan? {
@@ -101,8 +104,9 @@ extension SQLSession {
         return SharedPlan(given, plan, reading: relations, found, answers: answers, own, catalog)
     }
 
-    /// Lets the ordinary path use the same plan. That path fills in only the client's parameters, so a plan that also has the
-    /// session's gets all `arguments` here, and then holds only for these.
+    /// Stores a shared plan in a prepared statement's own cache, so that the ordinary path can use it. That path fills
+    /// in only the client's parameters. So if the plan also has parameters for values of the session, all `arguments`
+    /// are filled in here, and the stored plan is valid only for these.
     func lend(_ shared: SharedPlan, to kept: CachedPlan, _ values: [Datum], _ arguments: [Datum]?, _ catalog: Catalog) {
         var plan: QueryPlan = shared.plan
         guard var fixed: [Int: Datum] = shared.fixed, let page = shared.page.counts(of: plan, values) else { return }

@@ -2,13 +2,15 @@ internal import Coordination
 internal import Dataflow
 internal import SQL
 
-/// A table's version that gives its rows to a narrower one has none until it is built again. A statement that was bound to it just
-/// before that switch is bound again, and one that must read this very version waits for it.
+// Hides a race with releases from the client. When a release switches a table to a narrower version, the former version
+// gives its rows away, and has none until it is built again. A statement that was bound to it just before the switch is
+// bound again, and a statement that must read this very version waits for it.
+
 extension SQLSession {
     private static let switchDetail: String =
         "A release has replaced this version of the table. Run the statement again."
 
-    /// The error of a read. It gets a detail if one of the relations is such a version.
+    /// Returns the error of a read, with a detail added if one of the relations is a table's inactive version.
     func explained(_ error: SessionError, reading relations: [RelationID]) async -> SessionError {
         guard error.origin == .node(.notReady) else { return error }
         let catalog: Catalog = await backend.catalog().0

@@ -3,10 +3,12 @@ internal import Dataflow
 internal import Log
 package import SQL
 
+// Begins and ends transactions: BEGIN, COMMIT, ROLLBACK, savepoints, and the implicit transactions of PostgreSQL's
+// protocol. SQLSession+Transactions.swift runs the statements in between.
+
 /// Whether a session is in a transaction, as ReadyForQuery tells it.
 package enum TransactionStatus: Sendable { case idle, open, failed }
 
-/// How transactions begin and end.
 extension SQLSession {
     /// The most savepoints of a transaction at once.
     private static let savepointsMax: Int = 10_000
@@ -36,7 +38,7 @@ extension SQLSession {
         guard let transaction else { return }
         if transaction.isImplicit { return close(transaction, isCommitted: false) }
         transaction.isFailed = true
-        // It can never commit, so nobody need wait for it.
+        // Without a savepoint the transaction can never commit, so its lock is released at once.
         if transaction.savepoints.isEmpty { (transaction.lock, transaction.transactionTables) = (nil, [:]) }
     }
 
@@ -154,7 +156,7 @@ extension SQLSession {
         transaction.isReadOnly = modes.isReadOnly ?? transaction.isReadOnly
     }
 
-    /// The transaction that BEGIN has begun.
+    /// Returns the transaction that BEGIN has begun. Throws if there is none.
     func block(for statement: String) throws(SessionError) -> Transaction {
         if let transaction, !transaction.isImplicit { return transaction }
         throw SessionError(.statement, .noActiveSQLTransaction, "\(statement) can only be used in transaction blocks")

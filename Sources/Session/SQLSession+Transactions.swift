@@ -4,9 +4,12 @@ package import Dataflow
 internal import Log
 internal import SQL
 
-/// Statements between BEGIN and COMMIT.
+// Runs the statements inside a transaction. Each is bound and checked at once, but its rows and its changes of the
+// catalog are only collected in the `Transaction`, and take effect at COMMIT.
+
 extension SQLSession {
-    /// Binds a change of a transaction now, and makes it when the transaction ends.
+    /// Runs one statement of a transaction. A first write is tried again if its table got a new version or key
+    /// meanwhile.
     func execute(
         _ statement: ParsedStatement, in open: Transaction
     ) async throws(SessionError) -> StatementResult {
@@ -16,14 +19,14 @@ extension SQLSession {
         while true {
             let version: Int64 = await backend.catalog().version
             do throws(SessionError) { return try await attempt(statement, in: open) } catch {
-                // COPY has used up its client's rows.
+                // A COPY cannot be repeated, because it has used up its client's rows.
                 guard statement.words(1).first ?? "copy" != "copy" else { throw error }
                 if Self.hasMetNewKey(error), !open.isolation.pinsEpoch {
                     try await awaitNewKey()
                 } else if try await mayRepeat(after: error, until: &repeatsUntil) {
-                    // It is bound again below.
+                    // The statement is bound again in the loop's next round.
                 } else if await backend.catalog().version == version || error.origin != .node(.relationUnknown) {
-                    // Otherwise a version of a table has gone between binding and reading.
+                    // An unknown relation is retried only if the catalog has changed between binding and reading.
                     throw error
                 }
                 open.work = before.work

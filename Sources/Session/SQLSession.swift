@@ -4,6 +4,9 @@ internal import Dataflow
 package import Log
 package import SQL
 
+// The entry to the module: `SQLSession` runs one client's SQL, whatever the protocol, and `Sessions` opens a node's
+// sessions and holds what they share. The files named SQLSession+… add the different kinds of statements.
+
 /// Opens the sessions of a node, and holds the services and caches that all of them share.
 package struct Sessions: Sendable {
     let runtime: NodeRuntime
@@ -29,7 +32,8 @@ package struct Sessions: Sendable {
         live = LiveQueries(runtime)
     }
 
-    /// A feature takes the ones that it needs from here, in one place. Tests/Tidy holds that.
+    /// All services of the node. Each feature narrows them to those that it needs, in one place. Tests/Tidy enforces
+    /// that.
     package var allServices: any NodeServices { runtime }
 
     /// A session of the node itself, which may do everything.
@@ -70,12 +74,12 @@ package actor SQLSession {
     package let use: RoleUse
     /// All sessions of the node that have a connection.
     let connected: OpenSessions
-    /// This one among them. nil over HTTP, and for the node's own work.
+    /// This session's entry in ``connected``. It is nil over HTTP, and for the node's own work.
     let connection: OpenSession?
     /// Keeps the executor alive.
     private let executorOwner: any Sendable
     package nonisolated let unownedExecutor: UnownedSerialExecutor
-    /// What the client could do when the running statement was bound. nil if no rule holds for it.
+    /// The client's rights when the running statement was bound, or nil if nothing restricts the client.
     package internal(set) var rights: Rights?
     package var settings: SessionSettings {
         didSet { backend.caller.follow(settings.facts) }
@@ -85,7 +89,7 @@ package actor SQLSession {
     /// The statement that is running.
     package internal(set) var text = ""
     var transaction: Transaction?
-    /// When the running statement began. nil if that is now().
+    /// When the running statement began, or nil if that time is the transaction's `now()`.
     var statementClock: Int64?
     var temporaryStore: TemporaryStore = TemporaryStore()
     /// The `COPY … FROM` that is under way.
@@ -95,7 +99,7 @@ package actor SQLSession {
     /// The subscriptions of the session's `LISTEN` statements, by channel.
     var channels: [String: Listening] = [:]
     var drawn: DrawnNumbers = DrawnNumbers()
-    /// nil if the running query cannot use advisory locks.
+    /// The advisory lock calls of the running query, or nil if the query cannot use advisory locks.
     var lockCalls: LockCalls?
     var advisoryLocks: [String: AdvisoryLock] = [:]
     /// Whether a statement outside of a transaction begins an implicit one.

@@ -4,6 +4,9 @@ package import Dataflow
 internal import Log
 package import SQL
 
+// Small conveniences that sessions and features add to the node's service protocols, such as getting the catalog in the
+// form that the SQL compiler needs.
+
 extension CatalogService {
     /// The relations that statements can name, and the version to expect when changing them.
     @NodeActor package func catalog() -> (Catalog, version: Int64) {
@@ -25,7 +28,8 @@ extension CatalogService {
 }
 
 extension RowService {
-    /// An amendment must find all records that were acknowledged before it, whoever has sent them.
+    /// Waits until the table has read its whole topic. An amendment must find all records that were acknowledged before
+    /// it, whoever has sent them.
     @NodeActor package func catchUp(beforeAmending table: TableSchema) async throws(SessionError) {
         guard topic(of: table)?.plan.origin.isStored == true else { return }
         do throws(CoordinationError) { try await catchUp(with: table) } catch { throw SessionError(error) }
@@ -33,7 +37,8 @@ extension RowService {
 }
 
 extension ReplayService {
-    /// The arguments that views and sinks have now, for any version of a recorded function. A replay finds them.
+    /// Returns the arguments with which views and sinks now call any version of a recorded function. A replay finds
+    /// them.
     package func questionsInUse(of function: TableSchema, _ catalog: Catalog) async throws(CoordinationError)
         -> Set<Question>
     {

@@ -3,11 +3,16 @@ internal import Coordination
 internal import Dataflow
 internal import SQL
 
+// Detects the options that a new Kafka source's statement leaves out, such as `key_format`, by looking at its topic.
+// The found values are stored with the source, so that all nodes and all later replays decode its records in the same
+// way.
+
 extension SessionBackend {
-    /// The same operations, but each source of a new topic has the ``FoundOptions`` that its statement leaves out.
+    /// Returns the operations with the ``FoundOptions`` added to each source of a new topic.
     ///
-    /// A copy is also created if its other side does not tell yet, because it can decide at its first records. A source that is
-    /// read in place has nowhere to keep such a decision, so it is refused.
+    /// If the topic does not reveal an option yet, a source that copies its records into the log is created anyway,
+    /// because it can decide at its first records. An external table, which is read in place, has nowhere to keep such
+    /// a decision, so it is refused.
     func withFoundOptions(_ operations: [CatalogOperation], _ before: Catalog) async throws(SessionError)
         -> [CatalogOperation]
     {
@@ -25,7 +30,8 @@ extension SessionBackend {
             let connected: TableSchema = catalog.state.connected(table)
             let others: [TableSchema] = before.relations(with: .topic(table.topic)).compactMap(\.schema)
             for option in runtime.connectors.openOptions(of: connected) {
-                // The other tables keep the way in which they read the topic. A copy can still decide by itself.
+                // If other tables read the topic already, their way of reading it stays. A source that copies the
+                // records can still decide by itself.
                 let isNew: Bool = others.allSatisfy {
                     table.isExternal
                         && !runtime.connectors.openOptions(of: catalog.state.connected($0)).contains(option)

@@ -3,6 +3,9 @@ package import Coordination
 package import Dataflow
 package import SQL
 
+// Checks new and changed sources and sinks against their external systems, before the catalog changes. So a missing
+// table, a forbidden file or an occupied target fails the statement at once, instead of stopping a connector later.
+
 extension SessionBackend {
     /// Returns the notice for a client that does not wait until a table's new columns are copied, or nil if no column
     /// needs a copy.
@@ -43,7 +46,7 @@ extension SessionBackend {
     /// Refuses new sources and sinks that name a forbidden file, and new sinks whose targets have other people's rows. A sink
     /// whose target cannot be asked is created, and looks there itself before it writes.
     ///
-    /// - Parameter catalog: it has the connections of the new relations.
+    /// - Parameter catalog: a catalog that has the connections of the new relations.
     func checkPlaces(of deployments: [Deployment], _ catalog: Catalog) async throws(SessionError) {
         var silentServers: Set<[String?]> = []
         let hasSinks: Bool = deployments.contains { $0.relation.kind == .sink }
@@ -89,8 +92,8 @@ extension SessionBackend {
         }
     }
 
-    /// Refuses new sources for which their database lacks a table, a column, a right or a setting. One that cannot be
-    /// asked may come later.
+    /// Refuses new sources for which their database lacks a table, a column, a right or a setting. A source whose
+    /// database does not answer is created, and waits for it.
     func checkSources(of operations: [CatalogOperation], _ before: Catalog) async throws(SessionError) {
         let connectors: ConnectorRegistry = runtime.connectors
         let tables: [TableSchema] = operations.deployments.compactMap(\.relation.schema).filter { table in
@@ -118,7 +121,7 @@ extension SessionBackend {
 }
 
 extension Catalog {
-    /// The sinks that serve. One that a client with these rights may not see has no name.
+    /// Returns the active sinks. The name is nil for a sink that a client with these rights may not see.
     package func sinks(seenWith rights: Rights?) -> [(name: String?, sink: SinkDefinition)] {
         entries(with: .sink).compactMap { relation in
             SinkDefinition(relation, state).map {

@@ -27,7 +27,7 @@ package struct SessionBackend: Sendable {
     /// The relations that queries can name.
     package func catalogForQueries() async -> Catalog { Catalog(await runtime.currentCatalog()) }
 
-    /// Returns why some of its new relations do not run.
+    /// Changes the catalog, if it still has this version. Returns the reasons why some of the new relations do not run.
     ///
     /// - Parameter release: for the history, if the change belongs to a release whose record it does not store.
     @discardableResult
@@ -65,7 +65,7 @@ package struct SessionBackend: Sendable {
         return await runtime.troubles(of: operations.deployments.map(\.relation.id))
     }
 
-    /// Before a source is created: why it will not begin at its option `start`. nil if it will.
+    /// Says why a source that is about to be created will not begin at its option `start`. Returns nil if it will.
     func unusedStart(of new: Relation) async throws(SessionError) -> String? {
         guard let table: TableSchema = new.schema, table.connector == "kafka", table.options["start"] != nil,
             table.options["storage"] != "virtual", new.inheritance == nil
@@ -77,7 +77,7 @@ package struct SessionBackend: Sendable {
             "\"\(new.name)\" goes on behind the records that the log already has, and not at its start. To move it, run ALTER SOURCE … SET (start = …)"
     }
 
-    /// What to tell the client who has created a table over another's topic, or one whose first records were deleted.
+    /// Returns the notice for a new table whose topic belongs to another system, or has lost its first records.
     func notice(ofNew relation: Relation, beginsEmpty: Bool) async -> String? {
         if let table: TableSchema = relation.schema, table.options["storage"] != "virtual",
             let reason: String = await runtime.reasonToKeep(topic: table.topic)

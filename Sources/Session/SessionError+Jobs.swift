@@ -1,7 +1,9 @@
 internal import Coordination
 package import Dataflow
 
-/// Why a change that is a job cannot begin.
+// The errors with which a release, an amendment or a replay is refused: because it is not possible now, because another
+// job is changing the same relations, or because another change came first.
+
 extension SessionError {
     package static func refusal(_ message: String, hint: String? = nil) -> SessionError {
         SessionError(.node(.notWritable), .objectNotInPrerequisiteState, message, hint: hint)

@@ -34,7 +34,7 @@ package struct SessionSettings: Sendable {
     package var style: TextStyle = TextStyle.standard
     /// The schemas in which names are looked up, in order. `$user` stands for the user's name.
     package var searchPath: [String] = ["$user", "public"]
-    /// Whether an amendment may build views again that lose what came of deleted records.
+    /// Whether an amendment may rebuild views although they would lose results that came from deleted records.
     package var acceptsLoss: Bool = false
     /// The modes with which transactions begin.
     var transactionModes: TransactionModes = TransactionModes()
@@ -77,7 +77,7 @@ package struct SessionSettings: Sendable {
 }
 
 extension TextStyle {
-    /// The part that gives a statement its meaning.
+    /// The part of the style that can change a statement's meaning: the time zone and the order of day and month.
     var forPlans: TextStyle {
         zone == nil && !readsDayFirst ? .standard : TextStyle(zone: zone, readsDayFirst: readsDayFirst)
     }

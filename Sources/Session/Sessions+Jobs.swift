@@ -3,6 +3,9 @@ internal import Coordination
 package import Dataflow
 internal import Synchronization
 
+// Runs the background jobs that features declare, such as releases and alerts, on the node that is the driver. The rest
+// of the file helps jobs to tell a stopping node from a cancelling client, and to store their errors.
+
 /// Tells long-running work whether it was cancelled by its client or because the node is stopping. A node that stops
 /// ends its jobs first, and then cancels its clients' statements.
 package final class NodeStop: Sendable {

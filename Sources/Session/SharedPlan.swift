@@ -33,7 +33,7 @@ final class SharedPlan: Sendable {
     /// Set if a policy has put the names of these roles into the plan.
     private let roles: Set<String>?
     private let made: ContinuousClock.Instant = .now
-    /// Whether the ordinary path has run it.
+    /// Whether the ordinary path has had to run this plan, which suggests that the query is large.
     let hasRunLarge: Atomic<Bool> = Atomic(false)
 
     /// Fails if a parameter has no type.
@@ -64,8 +64,8 @@ final class SharedPlan: Sendable {
         roles = found.readsRoles ? rights?.roles : nil
     }
 
-    /// Whether a session that prepares the query now should plan it anew. Statistics have ordered its joins, and for a large
-    /// query that order counts.
+    /// Whether a session that prepares the query now should plan it anew. That is so for a large query with several
+    /// joins, once the statistics that ordered these joins are old.
     var isOutdated: Bool {
         hasRunLarge.load(ordering: .relaxed) && .now - made > StatisticsCache.ageMax
             && plan.graph.nodes.count { $0.inputs.count > 1 } > 1
@@ -102,8 +102,8 @@ final class SharedPlan: Sendable {
         return Parameters.values(values + own, have: fixed)
     }
 
-    /// The values for all its parameters. nil if the ordinary path must run, as when a setting is missing, or if the plan
-    /// was made for other values.
+    /// Returns the values for all parameters of the plan. Returns nil if the ordinary path must run, as when a setting
+    /// is missing, or if the plan was made for other values.
     ///
     /// - Parameter clock: `now()` in the query, and in policies. It is asked only if the plan reads it.
     func arguments(
@@ -154,7 +154,8 @@ final class RightsAnswers: Sendable {
     struct AllowedPart: Equatable {
         let columns: Set<String>?
         let rows: Restriction.Rows?
-        /// Swift takes some different texts for equal, and a policy must not be taken for another.
+        /// The policies' texts as bytes. Swift treats some different strings as equal, and two policies must not be
+        /// confused.
         private let texts: [[UInt8]]
 
         init(_ restriction: Restriction) {

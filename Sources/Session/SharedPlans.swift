@@ -32,7 +32,8 @@ package final class SharedPlans: Sendable {
         var number: Int = 0
         /// The serial number of the last ticket that is known to have `catalog`.
         var ticket: Int?
-        /// The plans that were made or used lately, and the others. An empty list says that the text has none.
+        /// The plans that were made or used lately, and the older ones. An empty list means that the text cannot have a
+        /// shared plan.
         var recent: [PlanKey: [SharedPlan]] = [:]
         var older: [PlanKey: [SharedPlan]] = [:]
         /// The programs of plans that were bound with their values. A stored nil means that no program can run the
@@ -43,7 +44,8 @@ package final class SharedPlans: Sendable {
 
         mutating func follow(_ next: Catalog) {
             if catalog != next { self = CacheState(number: number + 1) }
-            // Catalogs that share their memory are compared in no time.
+            // Keeping the newer copy makes the next comparison cheap, because catalogs that share their memory compare
+            // at once.
             catalog = next
         }
 
@@ -61,7 +63,8 @@ package final class SharedPlans: Sendable {
 
     /// A longer text is planned for its own session.
     static let textBytesMax: Int = 16 << 10
-    /// A plan takes about a hundred times the memory of its text. There are at most twice 512 of them.
+    /// The least size that a plan counts for, which limits the cache to about twice 512 plans. A plan takes about a
+    /// hundred times the memory of its text.
     private static let planBytesMin: Int = 512
     private static let recentBytesMax: Int = 256 << 10
     /// The most plans that one key may have. A text gets several plans for different rights, and for different values

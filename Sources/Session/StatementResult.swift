@@ -10,7 +10,8 @@ package struct StatementResult: Sendable {
         case dropped([String])
         /// This many rows were inserted.
         case inserted(Int)
-        /// Another statement has written this many rows. It is `UPDATE`, `DELETE`, `COPY`, or `SELECT` for CREATE TABLE AS.
+        /// Another statement has written this many rows. The text is its tag: `UPDATE`, `DELETE`, `COPY`, or `SELECT`
+        /// for CREATE TABLE AS.
         case wrote(String, Int)
         /// There was nothing to do, because the relation existed already or was missing. The notice says which.
         case skipped

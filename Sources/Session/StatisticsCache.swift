@@ -31,7 +31,7 @@ package final class StatisticsCache: Sendable {
             return nil
         }
 
-        /// Returns whether that has given any.
+        /// Samples the relations whose statistics were missing. Returns whether any statistics were gained.
         package func sampleMissed(_ catalog: Catalog, _ sessions: Sessions) async -> Bool {
             var found: Bool = false
             for relation in catalog.relations(among: missed.withLock { exchange(&$0, with: []) })
@@ -50,7 +50,7 @@ package final class StatisticsCache: Sendable {
 
     func refresh(_ relation: Relation, _ runtime: NodeRuntime) async -> RowStatistics? {
         var found: RowStatistics?
-        // A plan can do without.
+        // A failure is ignored, because a query can be planned without statistics.
         do { found = try await Self.sample(relation, runtime) } catch { found = nil }
         entries.withLock { entries in
             entries = entries.filter { $0.value.time >= .now - Self.ageMax }

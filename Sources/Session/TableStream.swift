@@ -8,7 +8,7 @@ internal import Synchronization
 actor TableStream {
     private var scan: TableScan?
     private let plan: QueryPlan
-    /// Rows of the transaction. They come last.
+    /// The rows that the client's own transaction has written. They come last.
     private var own: [Delta]
     private var ready: ArraySlice<Delta> = []
     /// How many rows the OFFSET has still to pass over, and how many more the LIMIT allows.
@@ -71,7 +71,7 @@ actor TableStream {
 }
 
 extension RowPages {
-    /// ``next()`` for a query's own thread, which waits for it.
+    /// Calls ``next()`` from a query's own thread, and blocks that thread until the rows are there.
     func waitForNext(isCancelled: () -> Bool) throws(QueryError) -> [Delta]? {
         let slot: ResultSlot<Result<[Delta]?, QueryError>> = ResultSlot()
         let work: Task<Void, Never> = Task {

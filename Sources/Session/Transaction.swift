@@ -54,7 +54,7 @@ final class Transaction {
     var hasAwaitedSources: Bool = false
     /// Whether the transaction has changed rows of which the client may not read all columns.
     var hidesRows: Bool = false
-    /// What its statements have needed. COMMIT asks again.
+    /// The rights that the transaction's statements have needed. COMMIT checks them again.
     var needed: [(demands: [Demand], catalog: Catalog)] = []
     /// The callbacks that run in reverse order when the transaction ends. A rollback to a savepoint calls those that
     /// were added after the savepoint, with false.
@@ -81,7 +81,7 @@ final class Transaction {
 }
 
 extension Transaction {
-    /// The detail of a violation quotes the row.
+    /// Returns the error without its detail if that detail could quote columns which the client may not read.
     func shown(_ error: SessionError) -> SessionError {
         var shown: SessionError = error
         if hidesRows, error.code.text.hasPrefix("23") { shown.detail = nil }

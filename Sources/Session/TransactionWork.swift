@@ -13,14 +13,14 @@ struct TransactionWork {
         var tables: Set<RelationID> = []
         /// Whether the commit must have the topic's lock.
         var needsLock: Bool = false
-        /// Whether some were written after the transaction had altered their table.
+        /// Whether some rows were written after the transaction had altered their table.
         var isOfNewVersion: Bool = false
         /// The least event time among the rows. nil if none was written to a table in which rows can be late.
         var earliestTime: Int64?
         /// The committed rows that statements have updated or deleted: their keys, and the offsets of their records.
         var updated: [Delta] = []
         var updatedBytes: Int = 0
-        /// The records that it has deleted or replaced again, in a table without a key.
+        /// The transaction's own records that it has deleted or replaced again, in a table without a key.
         var void: OffsetSet = OffsetSet()
     }
 
@@ -40,7 +40,7 @@ struct TransactionWork {
     /// COMMIT waits for these views, even if they were created for the background.
     var refreshed: Set<RelationID> = []
 
-    /// The session's temporary relations. nil if it has not changed which there are.
+    /// The session's temporary relations, or nil if the transaction has neither created nor dropped any.
     var temporary: TemporaryRelations?
     /// The operations of the transaction's GRANT and REVOKE statements.
     var grants: [AccessOperation] = []

@@ -97,8 +97,8 @@ package struct ReleaseOptions: Sendable {
     }
 }
 
-/// The arguments that all release statements share: `VERB RELEASE ['statements'
-/// number] [WITH (option = value, …)]`.
+/// The arguments that all release statements share:
+/// `VERB RELEASE ['statements' | number] [WITH (option = value, …)]`.
 private struct ReleaseCall: Sendable {
     var text: String = ""
     var number: Int?

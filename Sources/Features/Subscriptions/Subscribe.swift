@@ -87,7 +87,7 @@ struct Subscribe: SubscribingStatement {
         }
         let options: SubscribeOptions = try options()
         request.start = options.hasRows ? .rows : .nothing
-        // So that a client can pass its last token, or NULL if it has none yet.
+        // An empty token counts as none, so that a client can always pass its last token, or NULL if it has none yet.
         if let token, !token.isEmpty { request.start = .after(token) }
         request.acceptsReset = options.acceptsReset
         request.budget = options.budget

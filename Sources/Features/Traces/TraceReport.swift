@@ -3,7 +3,9 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-/// Makes the answer of a trace. Each of its lists has at most `limit` lines, and a note says if there are more.
+/// Turns the findings of `TRACE` into the rows of its answer: the traced rows, the records that made them, their
+/// changes, and the records that were dropped on the way. Each of these lists has at most `limit` lines, and a note
+/// says if there are more.
 final class TraceReport {
     static let columns: [ColumnSchema] = [
         ("part", DataType.text), ("step", .text), ("relation", .text), ("source", .text), ("_partition", .integer),
@@ -103,7 +105,7 @@ final class TraceReport {
         noteLimit(count, "rows of \(name(source ?? head.relation))", head.relation)
     }
 
-    /// The newest records of each table.
+    /// Adds a line for each of the newest found records of each table.
     private func add(_ head: Head, _ records: TraceFindings.Records) async throws {
         for (id, found) in records.sorted(by: { name($0.key) < name($1.key) }) {
             guard let table: TableSchema = plan.catalog[id]?.schema else {
@@ -192,7 +194,8 @@ final class TraceReport {
             "\(name(table.id)).dead has \(unknown) more that could not be tested against the condition.")
     }
 
-    /// Only the owner sees what statements have deleted, because only the owner can bring it back.
+    /// Adds the matching records that amendments have deleted or replaced. Only the table's owner sees these, because
+    /// only the owner can bring them back.
     private func addVoid(of table: TableSchema, _ slices: [TraceSlice]) async throws {
         let amendments: [Amendment] = (table.amendments ?? []).filter {
             [.delete, .update, .dismiss].contains($0.kind)

@@ -6,7 +6,10 @@ internal import SQL
 internal import Session
 internal import Synchronization
 
-/// A trace has the time and the memory of a query.
+// The input of `TRACE`, which finds the records that have made a view's rows. These types read the tables and views for
+// one trace, all at one epoch, and keep the trace within the time and the memory of a query.
+
+/// Holds a trace to the limits of time and memory that a query has.
 final class TraceBudget: Sendable {
     private let query: RunningQuery
     private let memory: MemoryBudget.Share
@@ -27,7 +30,7 @@ final class TraceBudget: Sendable {
         guard bytes != 0 else { return }
         let reason: String? = held.withLock { held in
             held += bytes
-            // Looking rows up by their values takes as much again.
+            // The bytes count twice, because looking rows up by their values takes as much memory again.
             return ofRoles?.set(2 * held) ?? (memory.set(2 * held) ? nil : memory.refusal("the trace"))
         }
         guard let reason else { return }
@@ -39,7 +42,7 @@ final class TraceBudget: Sendable {
     }
 }
 
-/// The queries of one trace.
+/// Runs the queries of one trace.
 struct TraceReads: Sendable {
     let backend: SessionBackend
     let scheduler: QueryScheduler
@@ -119,7 +122,7 @@ final class TraceTables: TraceInput {
         try await reads.rows(of: slice.query(of: view, catalog[view]?.columns ?? []), [view]).0
     }
 
-    /// The rows of these records with all their values, also if they are void.
+    /// Returns the rows of these records with all their values, even if an amendment has made the records void.
     func rows(of table: RelationID, at offsets: OffsetSet, through prefilters: [TraceSlice.Prefilter]) async throws
         -> [Delta]
     {
@@ -152,7 +155,7 @@ final class TraceTables: TraceInput {
                 return try slice.prefilter()
             }, take: reads.budget.take)
         let (slices, trimmed) = try await reads.backend.sessions.services.slices(of: table, below: frontier, request)
-        // All gates must get the same watermarks.
+        // The first scan's result is kept, because all operators that wait for a watermark must get the same ones.
         seen[table] =
             seen[table]
             ?? Seen(
@@ -162,7 +165,7 @@ final class TraceTables: TraceInput {
     }
 }
 
-/// Where a record is in its topic. They are ordered by their append times.
+/// A record's position in its topic. Positions are ordered by their append times.
 struct RecordPosition: Hashable, Comparable {
     let time: Int64
     let partition: Int

@@ -4,7 +4,9 @@ internal import Log
 package import SQL
 internal import Synchronization
 
-/// What the statements about roles and rights share.
+// The code that the statements about roles and rights share, such as GRANT and CREATE ROLE. It checks the client's
+// rights, stores the change in the control log and audits it, and has a few helpers for parsing.
+
 extension Action.Context {
     /// The roles and rights, as far as this node has read them from the control log.
     package var policy: Policy {
@@ -20,7 +22,8 @@ extension Action.Context {
 
     package func allows(_ demand: Demand) -> Bool { rights?.allows(demand) != false }
 
-    /// Makes the change if the client has what it `needs`. The notice says if log-ins are needed from now on, or no more.
+    /// Makes a change of rights if the client has the rights that it `needs`. The result has a notice if the change
+    /// turns the need to log in on or off.
     package func change(_ operations: [AccessOperation], needs: [Demand], tag: String) async throws -> StatementResult {
         if let held {
             held.change.withLock { $0 = (operations, needs) }

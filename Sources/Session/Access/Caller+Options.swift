@@ -2,13 +2,16 @@ package import Coordination
 package import Dataflow
 package import SQL
 
+// Decides which rights a client needs to change the options of a source or a sink. A connector's "reach" is the files,
+// secrets and servers that its options name.
+
 extension Caller {
     /// The options that change nothing about how a table uses its files, secrets and servers.
     private static let optionsWithoutReach: [String] =
         ConnectorOption.common.map(\.name) + ["start", "on_gap", "group_id"]
 
-    /// What an operation needs that gives a table or a sink other options. Another option could send a secret to another
-    /// server, so the client needs the rights on all that the options name.
+    /// Returns the rights that an operation needs which gives a table or a sink other options. A changed option could
+    /// send a secret to another server, so the client needs the rights on everything that the options name.
     package func reach(ofOptionsIn operation: CatalogOperation, _ catalog: Catalog) -> [Demand] {
         switch operation {
         case .setOptions(let id, let options, _):

@@ -68,7 +68,8 @@ package struct Caller: Sendable {
             && (known.policy.access.rowSecurity == nil || known.session == client.session)
     }
 
-    /// `action` names the attempt in the audit log.
+    /// Throws, and writes the refusal to the audit log, unless `rights` meet all `demands`. `action` names the attempt
+    /// there.
     package func require(
         _ demands: [Demand], _ rights: Rights?, in catalog: Catalog? = nil, for action: @autoclosure () -> String
     ) async throws(SessionError) {
@@ -90,7 +91,7 @@ package struct Caller: Sendable {
         return error
     }
 
-    /// Whether its changes go to the audit log. Where nobody logs in, there is nobody to name.
+    /// Whether the client's changes go to the audit log. Where nobody logs in, there is nobody to name.
     package var isAudited: Bool { client.identity != .node && client.identity != .anyone }
 
     /// Writes a change to the audit log. `failure` is why it failed.
@@ -113,7 +114,7 @@ package struct Caller: Sendable {
             await record(action(), rights, failure: nil)
             return value
         } catch {
-            // After a conflict, it is tried again.
+            // A conflict is not audited, because the change is tried again.
             guard error.origin != .node(.conflict) else { throw error }
             // Such a message may quote a row, and nothing is erased from the audit log.
             let quotesRow: Bool = error.code.isDataException || error.code.text.hasPrefix("23")
@@ -136,7 +137,7 @@ extension Catalog {
                 case .call: .call(id)
                 case .history: .history(id)
                 case .readDeadLetters: .readDeadLetters(id)
-                // Any of them will do here. The bound statement says which it needs.
+                // Any right to write will do here. The bound statement says which one it needs.
                 case .write: .anyChange(id)
                 }
             return rights.refusal(of: demand, in: self)
@@ -148,7 +149,8 @@ extension Catalog {
 }
 
 extension StatementResult {
-    /// Takes out what it tells of relations that the query has not read, or that the client may not see.
+    /// Removes what the result would reveal about relations that the query has not read, or that the client may not
+    /// see.
     package mutating func limit(to rights: Rights?, reading relations: [RelationID]) {
         guard let rights, !rights.mayDoAll else { return }
         frontier = frontier.map { rights.part(of: $0, below: relations) }

@@ -2,7 +2,8 @@ package import Coordination
 internal import Dataflow
 internal import Synchronization
 
-/// What the members of each role use on this node, held against the role's limits.
+/// Enforces the limits of roles on one node, such as the number of connections or queries and their memory. It counts
+/// how much of each limit the members of each role are using now.
 package final class RoleUse: Sendable {
     private struct Key: Hashable {
         let role: String
@@ -11,7 +12,7 @@ package final class RoleUse: Sendable {
 
     private let used: Mutex<[Key: Int]> = Mutex([:])
 
-    /// What one connection or query uses of one limit. It is given back when this goes.
+    /// The amount of one limit that one connection or query uses. It is given back when this object is released.
     package final class Share: Sendable {
         private let use: RoleUse
         private let limit: RoleLimit
@@ -26,7 +27,7 @@ package final class RoleUse: Sendable {
 
         package func release() { _ = set(0) }
 
-        /// Returns the reason if a role would then use more than it may.
+        /// Changes the amount. If a role would then use more than it may, changes nothing and returns the reason.
         package func set(_ wanted: Int) -> String? {
             amount.withLock { amount in
                 use.used.withLock { used in
@@ -53,7 +54,7 @@ package final class RoleUse: Sendable {
         used.withLock { $0[Key(role: role, limit: limit), default: 0] }
     }
 
-    /// nil if no role of these rights has this limit.
+    /// Returns a new, empty share of a limit, or nil if no role of these rights has this limit.
     package func share(_ limit: RoleLimit, _ rights: Rights?) -> Share? {
         guard let roles: [(role: String, most: Int)] = rights?.limits(limit), !roles.isEmpty else { return nil }
         return Share(self, limit, roles)

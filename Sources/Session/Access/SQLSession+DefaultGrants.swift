@@ -3,8 +3,10 @@ internal import Dataflow
 internal import Log
 internal import SQL
 
-/// Default privileges in a transaction. The control log gives new objects the committed defaults. The transaction's own
-/// `ALTER DEFAULT PRIVILEGES` takes effect only after that, as its other grants do.
+// Makes `ALTER DEFAULT PRIVILEGES` apply to the objects that the same transaction creates later. At COMMIT, the control
+// log gives new objects the defaults that were committed before, and only then applies the transaction's grants. So the
+// session adds grants and revocations that make up the difference.
+
 extension SQLSession {
     /// Holds the grants and revocations by which a statement's new objects get the defaults of its transaction instead.
     ///

@@ -4,7 +4,11 @@ internal import Log
 internal import SQL
 package import Synchronization
 
-/// Takes what a GRANT or a REVOKE would do, for its transaction.
+// GRANT and REVOKE inside a transaction. They are checked at once, but take effect at COMMIT: after the transaction's
+// change of the catalog, and before its rows are written.
+
+/// Captures the operations that a GRANT or a REVOKE would make, so that its transaction or release can apply them
+/// later.
 package final class HeldGrant: Sendable {
     package let change: Mutex<(operations: [AccessOperation], needs: [Demand])> = Mutex(([], []))
     /// In a release, the rights of all roles as the release's earlier statements have left them.
@@ -13,8 +17,6 @@ package final class HeldGrant: Sendable {
     package init(after access: Access? = nil) { self.access = access }
 }
 
-/// In a transaction, GRANT and REVOKE are checked at once but take effect at COMMIT: after the transaction's change of
-/// the catalog, and before its rows are written.
 extension SQLSession {
     func hold(grant action: Action, in open: Transaction, _ catalog: Catalog) async throws(SessionError)
         -> StatementResult

@@ -2,10 +2,15 @@ package import Coordination
 package import Dataflow
 package import SQL
 
+// Keeps row policies valid when the catalog changes. A policy's condition is stored as SQL text, so a rename or a new
+// version could change its meaning. Such a condition is rewritten if possible, and otherwise the change is refused. The
+// file also prints policies as SQL.
+
 extension SessionBackend {
-    /// Returns what lets the policies keep their meanings after a change, unless `access` rewrites or drops them.
+    /// Returns the operations that rewrite the policies so that they keep their meanings after a change. Policies that
+    /// `access` itself rewrites or drops are left alone.
     ///
-    /// - Throws: if one cannot keep it.
+    /// - Throws: if a policy cannot keep its meaning.
     package func followPolicies(_ operations: [CatalogOperation], _ access: [AccessOperation], _ before: Catalog)
         async throws(SessionError) -> [AccessOperation]
     {
@@ -100,7 +105,7 @@ extension PolicyCheck {
 }
 
 extension CatalogOperation {
-    /// Whether a name may stand for something else after it.
+    /// Whether a name may stand for something else after this operation.
     fileprivate var changesNames: Bool {
         switch self {
         case .create, .drop, .bind, .move, .setInactive: true

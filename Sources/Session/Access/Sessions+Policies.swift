@@ -3,7 +3,9 @@ internal import Dataflow
 internal import Log
 internal import SQL
 
-/// The checks on a query's policies, apart from which rows the policies let through.
+// Closes two ways in which row policies could leak hidden rows: a policy that reads a stale table, which may lack a
+// revocation, and an error message that quotes a row which a policy hides.
+
 extension Sessions {
     /// Refuses to read a relation that still gets rows while its policy reads a table that is loading or has stopped.
     /// That table may lack a revocation, and the client would get rows from after it.

@@ -3,9 +3,12 @@ package import Coordination
 internal import Dataflow
 internal import SQL
 
+// Keeps a sink within the row policies of its owner. A sink's plan contains these policies, so a job on the driver
+// plans the sink again when they change.
+
 extension Sessions {
-    /// On the driver: plans a sink anew if other row policies hold for its owner than those that it was planned with.
-    /// The sink pauses until then, and for as long as it cannot follow them.
+    /// Plans a sink anew if other row policies hold for its owner than those that it was planned with. The sink pauses
+    /// until then, and for as long as it cannot follow them.
     ///
     /// - Parameter id: the ``SinkDefinition/id``, which stays when the sink is planned anew.
     package func followPolicies(ofSink id: Int64) async throws(SessionError) -> Wake {

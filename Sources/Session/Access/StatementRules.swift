@@ -3,8 +3,10 @@ package import Coordination
 package import Dataflow
 package import SQL
 
-/// The rights that each kind of statement needs. The binder has already checked the rights on the relations that a
-/// statement reads or inserts into.
+// Decides which rights each kind of statement needs, and refuses a client that lacks them. It also makes the client the
+// owner of what a statement creates. The binder has already checked the rights on the relations that a statement reads
+// or inserts into.
+
 extension Caller {
     /// Throws if the client may not run the statement. Otherwise returns the statement with an owner for each object
     /// that it creates, and the rights that it has needed.
@@ -56,7 +58,7 @@ extension Caller {
         case .delete, .truncate: rights = [.delete]
         case .insert, .copy: rights = [.insert]
         }
-        // Its records may do something else to the other tables of the topic.
+        // The written records may have other effects on the other tables of the same topic.
         if target.tables.count > 1 { return [.write(topic: target.schema.topic, deletes: rights != [.insert])] }
         if case .update = plan.conflict { rights.append(.update) }
         var demands: [Demand] = rights.map { .change(target.schema.id, $0) }
@@ -82,7 +84,7 @@ extension Caller {
             } else {
                 demands += reach(of: deployment, after: former) + Self.sway(of: deployment, catalog)
             }
-            // What takes another's place has that one's owner.
+            // A relation that takes another's place gets that relation's owner.
             deployment.relation.owner = former.owner
             return demands
         case .drop(let ids): return Self.drop(ids, catalog)
@@ -122,7 +124,7 @@ extension Caller {
         }
     }
 
-    /// As in PostgreSQL, CASCADE also takes what others have built on a relation.
+    /// Returns the rights that a DROP needs. As in PostgreSQL, CASCADE also drops what others have built on a relation.
     private static func drop(_ ids: [RelationID], _ catalog: Catalog) -> [Demand] {
         let all: Set<RelationID> = Set(ids)
         return ids.filter {
@@ -170,7 +172,8 @@ extension Caller {
                 hint: "Give the table another one with topic = '…'."), rights, "create \(deployment.relation.name)")
     }
 
-    /// An expectation that excludes or holds changes what others read. A target that the catalog lacks comes with the same release.
+    /// Returns the rights that an expectation needs if it excludes or holds rows, because it then changes what others
+    /// read. A target that the catalog lacks comes with the same release.
     package static func sway(of deployment: Deployment, _ catalog: Catalog) -> [Demand] {
         guard let own: Expectation = deployment.relation.expectation, own.action != .count else { return [] }
         return own.targets.filter { catalog[$0] != nil }.map(Demand.own)
@@ -241,7 +244,8 @@ extension [CatalogOperation] {
 }
 
 extension CatalogOperation {
-    /// `admin` is stored as no owner. PostgreSQL's clients know it as `dataprism`, unless a role has that name.
+    /// Returns the operation with its owner in the stored form, in which `admin` is nil. PostgreSQL's clients know
+    /// `admin` as `dataprism`, unless a role has that name.
     func withStoredOwner(_ access: Access?) -> CatalogOperation {
         func stored(_ owner: String?) -> String? {
             owner == Access.admin || owner == "dataprism" && access?[role: "dataprism"] == nil ? nil : owner

@@ -3,6 +3,9 @@ internal import Dataflow
 internal import Log
 internal import SQL
 
+// Writes the history of definitions, which `SHOW CHANGES` shows. Before a change of the catalog is made, a record with
+// the SQL before and after, the user and the cause is appended, and the change then links to that record.
+
 extension SessionBackend {
     /// Writes down what a change is about to do to definitions. Returns the link that the change must have, or nil if no
     /// definition changes.
@@ -48,7 +51,7 @@ extension SessionBackend {
         var act: Release.Act = try await caller.act()
         var cause: HistoryRecord.Cause = .statement
         if let release, !release.isOfStatement { cause = .release }
-        // What has no findings did not wait for a user.
+        // A schema change that a source follows without findings has not waited for a user.
         if release?.terms?.followsSource == true, release?.terms?.findings == nil { cause = .automatic }
         if release?.state == .rolledBack { cause = .rollback }
         switch caller.client.identity {

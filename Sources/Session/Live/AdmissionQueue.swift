@@ -15,7 +15,7 @@ final class AdmissionQueue: Sendable {
 
     private let state: Mutex<AdmissionQueueState> = Mutex(AdmissionQueueState())
 
-    /// Give the result to ``leave(_:)``.
+    /// Waits for admission. Pass the result to ``leave(_:)`` afterwards.
     func enter() async throws(SessionError) -> AsyncSignal {
         let signal = AsyncSignal()
         state.withLock { $0.waiting.append(signal) }

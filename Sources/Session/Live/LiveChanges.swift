@@ -23,7 +23,8 @@ package final class LiveChanges: Sendable {
         var count: Int = 0
     }
 
-    /// Between more rows than this, an ordered list is not searched for rows that stay. It is replaced.
+    /// If more rows than this would have to be compared, an ordered list is replaced instead of searched for rows that
+    /// stay.
     private static let comparedRowsMax: Int = 2_000
 
     package let columns: [ColumnSchema]
@@ -140,7 +141,8 @@ package final class LiveChanges: Sendable {
         SessionError(.node(.tooLarge), .programLimitExceeded, memory.refusal(what))
     }
 
-    /// What a protocol makes of the changes, such as their JSON text. It is made once for each type of value.
+    /// Returns a protocol's encoding of the changes, such as their JSON text. `make` runs only once for each type of
+    /// value.
     package func shared<Value: Sendable>(_ make: (LiveChanges) -> Value) -> Value {
         made.withLock { made in
             for case let value as Value in made { return value }

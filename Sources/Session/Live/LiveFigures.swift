@@ -17,7 +17,7 @@ package struct LiveFigures: Sendable {
 package struct SubscriptionLine: Sendable {
     package let view: RelationID
     package internal(set) var subscribers: Int = 0
-    /// Up to here, all changes were handed to them.
+    /// The epoch up to which all changes were handed to these subscribers.
     package internal(set) var epoch: Epoch = .max
     /// The bytes that the slowest subscriber has not taken yet.
     package internal(set) var waitingBytesMax: Int = 0

@@ -35,7 +35,8 @@ package final class LiveGroup: Sendable {
 
     /// Begins a subscription whose id is reserved.
     package func add(_ request: LiveRequest, as id: Int, serial: Int) async throws(SessionError) -> [ColumnSchema] {
-        // A task keeps the memory of its deepest calls until it ends, and the caller's lasts as long as the connection.
+        // This runs in a child task, because a task keeps the memory of its deepest calls until it ends, and the
+        // caller's task lasts as long as the connection.
         let result: Result<[ColumnSchema], SessionError>? = await withTaskGroup { [self] tasks in
             tasks.addTask { () async -> Result<[ColumnSchema], SessionError> in
                 do throws(SessionError) {

@@ -43,7 +43,7 @@ final class LiveOutbox: Sendable {
         /// The weight of the queue now, and its weight after the last merge.
         var weight: Int = 0
         var mergedWeight: Int = 0
-        /// Where in the queue the batches belong that are being merged. The client gets none meanwhile.
+        /// The place in the queue of the batches that are being merged. The client gets no batch meanwhile.
         var mergingAt: Int?
         var wantsMerge: Bool = false
         var end: SessionError?
@@ -161,7 +161,7 @@ final class LiveOutbox: Sendable {
     /// Ends a subscription after the updates that wait for it, or in their place.
     func fail(_ id: Int, serial: Int, _ error: SessionError, at epoch: Epoch, dropsUpdates: Bool) {
         if dropsUpdates {
-            // Updates under the former number are never taken.
+            // The subscription gets a new serial number, so the updates under the former number are never taken.
             let last: Int = Self.lastSerial.add(1, ordering: .relaxed).newValue
             state.withLock { if $0.serials[id] == serial { $0.serials[id] = last } }
             return fail(id, serial: last, error, at: epoch, dropsUpdates: false)
@@ -186,13 +186,13 @@ final class LiveOutbox: Sendable {
     private static func takeDue(_ state: inout OutboxState) -> [QueuedBatch] {
         let wantsAll: Bool = exchange(&state.wantsMerge, with: false)
         guard state.queue.count > 1 else { return [] }
-        // Merged changes are merged again when as much has come, so each row is merged only a few times.
+        // Merged changes are merged again only when their weight has doubled, so each row is merged only a few times.
         let budget: Int = min(
             state.queue.last?.items.compactMap { $0.update == nil ? nil : $0.budget }.min() ?? .max, Int.max / 4)
         guard wantsAll || state.weight >= min(max(2 * state.mergedWeight, weightMin), budget + budget / 2) else {
             return []
         }
-        // First rows may be many, and other clients share them.
+        // A batch of first rows is left out of the merge, because it may be large and other clients share it.
         let staying: Int = !wantsAll && state.queue[0].items.contains { $0.firstBytes != nil } ? 1 : 0
         let due = Array(state.queue[staying...])
         guard due.count > 1 else { return [] }

@@ -4,7 +4,9 @@ internal import Dataflow
 internal import Log
 internal import SQL
 
-/// Begins and ends subscriptions, and the queries that they share.
+// Begins and ends subscriptions to live queries. Subscribers with the same plan share one `SharedQuery`, so a new
+// subscriber joins that query, or starts it if it is the first. The query is stopped when its last subscriber has left.
+
 extension LiveQueries {
     /// A subscription's query, with the rights and definitions of a step.
     struct Binding {
@@ -73,7 +75,8 @@ extension LiveQueries {
         }
     }
 
-    /// Binds a subscription's query anew. Any later change that concerns it makes it outdated.
+    /// Binds a subscription's query anew. A later change of definitions or rights that concerns the query marks the
+    /// subscriber as outdated.
     ///
     /// - Parameter permit: the caller's place in the admission queue. It is given up once the query is planned.
     func bind(
@@ -189,7 +192,8 @@ extension LiveQueries {
         return LiveBaseline(query, content, at: since)
     }
 
-    /// Makes the joining listeners the present ones. `first` leads to the rows at which they have joined.
+    /// Completes a join: each subscriber's new listener replaces its former one. `first` is the update that leads to
+    /// the rows at which the subscribers have joined.
     func finishJoining(_ subscribers: [Subscriber], with first: QueryUpdate, at start: LiveStep) async {
         var concerned: [SubscriberGroup] = []
         for subscriber in subscribers {
@@ -244,7 +248,7 @@ extension LiveQueries {
         guard !query.isRetired else { return }
         let last: LiveBaseline? = baseline(of: query)
         for listener in query.listeners.values {
-            // Other definitions may be the reason.
+            // Changed definitions may have caused the error, so the subscriber is bound again.
             if error != nil { listener.subscriber?.isOutdated = true }
             freeze(listener, at: last)
         }

@@ -2,10 +2,11 @@ internal import Coordination
 internal import Dataflow
 internal import Log
 
-/// Finds what a subscription gets first: all rows, or what it has missed since its token. None of this replays a relation.
-///
-/// The token's checksum tells whether rows that the node has found or worked out are those that the client has. So the changes
-/// never show a row that the client has not had and may not read now.
+// Works out the first update of a subscription: all rows, or only the changes that a reconnecting client has missed
+// since its token. None of this replays a relation.
+// The token has a checksum of the client's rows, which tells whether the former rows that the node has found or worked
+// out are those that the client has. So the changes never show a row that the client has not had and may not read now.
+
 extension LiveQueries {
     static let beginAgain: String = "Subscribe without a token to begin with all rows."
 
@@ -28,7 +29,7 @@ extension LiveQueries {
             return (update(wantsRows ? rows : noChanges(of: query)), rows.checksum)
         }
         let group: SubscriberGroup? = subscriber.group
-        // The changes take back former rows. The signature proves that this user has had them.
+        // The changes retract former rows, and so reveal them. The signature proves that this user has had those rows.
         let isSigned: Bool = group?.signer?.hasSigned(token.text) != false
         let mayReadPast: Bool =
             isSigned || query.prepared.relations.allSatisfy { group?.rights?.allows(.history($0)) == true }
@@ -83,7 +84,8 @@ extension LiveQueries {
                 if case .rows(let rows) = start.content {
                     return .success(await Self.difference(from: nil, to: rows, query.prepared.columns, memory))
                 }
-                // Only a hold's epoch may be too old for the shards.
+                // Only the epoch at which an expectation holds the rows can be too old for the shards, and need a
+                // replay.
                 let rows: [Delta] = try await rows(at: start, allowsReplay: query.hold(at: start.step) != nil)
                 return .success(await Self.sum(rows, query.prepared.columns, memory))
             } catch { return .failure(error) }
@@ -140,14 +142,15 @@ extension LiveQueries {
             do throws(SessionError) {
                 var parts: [Delta] = try await query.results(of: missed, hidesRows: true)
                 if number > 0 {
-                    // The client is brought up to date under its former rights. Then these rows give way to its present ones.
+                    // The client is brought up to date under its former rights. Then those rows are replaced by the
+                    // present ones.
                     let other = LiveBaseline(start.query, content, at: start.step)
                     parts += try await self.rows(at: other, allowsReplay: false).map { $0.negated() } + rows.rows
                 }
                 let changes: LiveChanges = await Self.sum(parts, rows.columns, memory)
                 if checksum &+ changes.checksum == rows.checksum { return changes }
             } catch {
-                // The query has met a row that the client never had.
+                // The query has failed on a row that the client never had, so the next candidate is tried.
             }
         }
         return nil
@@ -159,7 +162,8 @@ extension LiveQueries {
         let kept: [SharedQuery.QueryContent] =
             isSigned ? former[.rows(query: query.key.identity.hashValue, checksum: checksum)] : []
         for case .rows(let rows) in kept where rows.isOrdered == query.key.isOrdered { return rows }
-        // Policies of the past would go by the memberships of the past.
+        // A query of a past epoch applies the memberships of that time, so it needs a token that was signed for this
+        // user.
         guard isSigned else { return nil }
         do {
             guard let pin: PinnedEpoch = try await runtime.keptEpoch(token.epoch, of: query.prepared.relations)

@@ -3,10 +3,11 @@ internal import Coordination
 internal import Dataflow
 internal import Log
 
-/// Keeps subscriptions within the rights and definitions of the moment.
-///
-/// A subscription that a change may concern gets no further updates. Its query is bound anew. If that gives another query, the
-/// subscription moves there, and gets the difference between the rows of the two.
+// Keeps running subscriptions within the client's present rights and the present definitions.
+// A subscription that a change may concern is frozen: it gets no further updates, and its rows at that moment are its
+// "baseline". Its query is then bound anew. If that gives another query, the subscription moves there, and gets the
+// difference between the baseline and the new query's rows.
+
 extension LiveQueries {
     /// The group of an outbox, which is made if there is none.
     func group(_ outbox: LiveOutbox, _ client: Client, replacesClient: Bool, _ sessions: Sessions)
@@ -143,7 +144,8 @@ extension LiveQueries {
 
     // MARK: Moving
 
-    /// Subscribers with the same baseline move together, so they share the difference.
+    /// Starts binding the frozen subscribers anew. Those with the same baseline move together, and share the
+    /// difference.
     func beginReviews() {
         guard !toReview.isEmpty, let sessions else { return }
         var cohorts: [ObjectIdentifier: (baseline: LiveBaseline, subscribers: [Subscriber])] = [:]
@@ -197,7 +199,7 @@ extension LiveQueries {
         } catch { return .failure(error) }
     }
 
-    /// The binding of a query that has ended although its plan is still right.
+    /// Returns the binding of a query that was retired although its plan is still right.
     private func formerBinding(of baseline: LiveBaseline) -> Binding? {
         let query: SharedQuery = baseline.query
         var tokens: [RelationID: ResumeTokens] = [:]
@@ -233,7 +235,7 @@ extension LiveQueries {
         await finishJoining(subscribers, with: update, at: start.step)
     }
 
-    /// nil if the rows of the baseline are lost.
+    /// Returns the changes from a baseline to the new query's `rows`, or nil if the baseline's rows are lost.
     private func difference(from baseline: LiveBaseline, to start: LiveBaseline, _ rows: LiveChanges)
         async throws(SessionError)
         -> LiveChanges?

@@ -3,11 +3,12 @@ internal import Coordination
 internal import Dataflow
 internal import Log
 
-/// Has queries catch up, and hands their changes to the groups.
-///
-/// A round brings some queries to one step. The loop waits for a quick round of the cheapest ones. The others go to slow rounds
-/// beside it, one for each order of magnitude of their cost, which then rest for as long as they took. So a dear query delays
-/// only queries that are about as dear, and skips epochs.
+// Runs the subscribed queries whose inputs have changed, and hands the changes of their results to the clients.
+// Queries run in rounds, each of which brings some of them up to one epoch. The main loop waits only for a quick round
+// of the cheapest queries. The others run in slow rounds beside it, one for each order of magnitude of their cost, and
+// each slow round then rests for as long as it took. So an expensive query skips epochs, and delays only queries that
+// are about as expensive.
+
 extension LiveQueries {
     /// The queries of a round that no task has begun yet.
     private final class QueryRound {
@@ -31,12 +32,12 @@ extension LiveQueries {
         var isOtherQuery: Bool = false
     }
 
-    /// How long the queries of a quick round have taken the last time, all together.
+    /// The most time that the queries of a quick round may have taken together in their last runs.
     private static let quickCostMax: Duration = .milliseconds(25)
     /// How long the loop waits for a quick round that has turned out slow.
     private static let quickWaitMax: Duration = .milliseconds(100)
 
-    /// Returns whether cheap queries are left.
+    /// Starts the rounds that are due, and waits for the quick one. Returns whether cheap queries are left.
     func runRounds() async -> Bool {
         guard let step, !due.isEmpty else { return false }
         let all: [SharedQuery] = due.values.sorted { $0.cost < $1.cost }
@@ -51,7 +52,8 @@ extension LiveQueries {
             let began: ContinuousClock.Instant = .now
             let done: AsyncSignal = begin(QueryRound(queries, at: step), tasks: 2)
             Task {
-                // A query that has become dearer does not hold up its former class.
+                // The wait is limited, so that a query that has become more expensive does not hold up its former
+                // class.
                 await done.wait(atMost: queries.reduce(Self.quickWaitMax) { $0 + $1.cost * 4 })
                 await AsyncSignal().wait(atMost: .now - began)
                 slowRounds.remove(costClass)
@@ -130,7 +132,7 @@ extension LiveQueries {
         case nil:
             rowByRow = key.isOrdered ? nil : prepared.rowByRow(over: key.subject, catalog)
             guard rowByRow != nil, !completeViews.isEmpty else { break }
-            // Only a run of the whole query minds failed rows.
+            // Only a run of the whole query checks for failed rows.
             do {
                 let lacking: [RelationID] = try await sessions.runtime.viewsLackingRows(
                     among: completeViews, at: pin)
@@ -317,7 +319,7 @@ extension LiveQueries {
 }
 
 extension SharedQuery {
-    /// 0 up to a tenth of a second, 1 up to a second, and so on.
+    /// The order of magnitude of the query's cost: 0 up to a tenth of a second, 1 up to a second, and so on.
     fileprivate var costClass: Int { [0.1, 1, 10].count { cost > .seconds($0) } }
 }
 
@@ -345,8 +347,8 @@ extension RowByRowQuery {
         return results
     }
 
-    /// Joins the first batches into one. A subscriber that comes back has missed thousands of tiny batches, and to start a run
-    /// costs as much as a hundred rows.
+    /// Takes the first batches and joins them into one. A subscriber that comes back has missed thousands of tiny
+    /// batches, and starting a run costs as much as a hundred rows.
     private static func takeBatch(from batches: inout ArraySlice<Delta>) -> Delta {
         var parts: [Delta] = [batches.removeFirst()]
         var rows: Int = parts[0].count

@@ -42,7 +42,7 @@ actor LiveQueries {
     var due: [ObjectIdentifier: SharedQuery] = [:]
     /// The queries whose rows can change without any write, each with the seconds between its runs.
     var timed: [ObjectIdentifier: (query: SharedQuery, seconds: Int)] = [:]
-    /// The subscribers that have a baseline, and no task yet that moves them.
+    /// The frozen subscribers for which no task has begun yet to bind their queries anew.
     var toReview: [Subscriber] = []
     /// See ``EpochChanges/stopped``.
     var stopped: Set<RelationID> = []
@@ -143,7 +143,7 @@ actor LiveQueries {
                     retire(query)
                 }
             }
-            // Their first runs at the new step fail, and say why.
+            // These queries read views that now lack failed rows. Their first runs at the new step fail, and say why.
             for query in lacking.compactMap({ followed[$0]?.readersOfAllRows.values }).joined() { retire(query) }
             for (id, change) in next.changes { route(change, of: id, from: last, to: now) }
         }
@@ -170,13 +170,13 @@ actor LiveQueries {
         }
     }
 
-    /// Gives a query a backlog, because these rows of a relation have changed. nil stands for any rows.
+    /// Adds changed rows of a relation to a query's backlog. If `rows` is nil, any rows may have changed.
     ///
     /// - Parameter id: nil if only the time has changed.
     func note(_ rows: Delta?, of id: RelationID?, for query: SharedQuery, since last: LiveStep) {
         guard !query.isRunning, !query.isRetired else { return }
         let isOwnRelation: Bool = id != nil && query.rowByRow?.relation == id
-        // The end of the hold brings these changes.
+        // While an expectation holds the relation, its changes are skipped. They arrive when the hold ends.
         if isOwnRelation, query.hold(at: last) != nil { return }
         if query.backlog == nil {
             query.backlog = SharedQuery.Backlog(since: last)
@@ -188,7 +188,7 @@ actor LiveQueries {
         }
         guard let rows else { return retire(query) }
         query.backlog?.changes.append(rows)
-        // A client's time may have ended before these rows were written.
+        // The query may limit a client's access by the clock, and that access may have ended before these rows.
         if query.prepared.readsClock { query.backlog?.needsRun = true }
     }
 
@@ -201,7 +201,7 @@ actor LiveQueries {
             if .now - relation.wanted > RecentChanges.time { followed[id] = nil }
         }
         guard let step else { return }
-        // A heartbeat comes at its own time, whatever has happened. So it tells nothing of the rows of others.
+        // A heartbeat comes at a fixed time, whatever has happened. So its timing reveals nothing about others' rows.
         let beating: [SubscriberGroup] = slots[seconds % Self.beatSeconds].values.filter(\.outbox.isIdle)
         for group in beating {
             group.wantsTokensSince = group.wantsTokensSince ?? .now - .seconds(Self.beatSeconds / 2)

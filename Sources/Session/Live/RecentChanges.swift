@@ -30,7 +30,7 @@ struct RecentChanges {
         forgetOld()
     }
 
-    /// The changes up to this epoch are not known.
+    /// Drops all kept changes, because those up to this epoch are not known.
     mutating func forget(upTo epoch: Epoch) {
         floor = epoch
         entries = []
@@ -43,7 +43,7 @@ struct RecentChanges {
         {
             floor = first.upTo
             memory.set(memory.bytes - first.bytes)
-            // A slice keeps what it no longer shows.
+            // The entry is emptied first, because an `ArraySlice` keeps the elements that it no longer shows alive.
             entries[entries.startIndex] = Entry(after: floor, upTo: floor, rows: [], bytes: 0)
             entries.removeFirst()
         }

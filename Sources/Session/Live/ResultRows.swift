@@ -1,11 +1,12 @@
 internal import Dataflow
 
-/// All rows of a live query at one epoch.
+/// All rows of a subscribed query at one epoch, with their checksum. The node keeps them to find what the query's next
+/// run has changed.
 final class ResultRows: Sendable {
     let rows: [Delta]
     /// Whether subscribers are told the order of the rows. Each row then has the weight 1.
     let isOrdered: Bool
-    /// A token has it, so any node can tell whether a client still has the right rows.
+    /// The checksum of the rows. A token contains it, so any node can tell whether a client still has the right rows.
     let checksum: UInt64
     let memory: MemoryBudget.Share
     /// Whether the node had room for the rows.

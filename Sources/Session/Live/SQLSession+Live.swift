@@ -3,6 +3,9 @@ internal import Dataflow
 internal import Log
 internal import SQL
 
+// Binds the relation or query that a subscription follows, at its start and again after definitions or rights have
+// changed. The client keeps getting the columns that it was first told, even if the relation has gained others.
+
 extension LiveRequest {
     /// The settings under which the query is bound and runs. Only its first rows wait for anything.
     var settingsForRuns: SessionSettings {
@@ -17,8 +20,9 @@ extension LiveRequest {
     }
 }
 
-/// Binds what a subscription follows.
 extension SQLSession {
+    /// Binds the subject of a subscription.
+    ///
     /// - Parameter columns: those that the client was told. It does not see columns that were added since.
     /// - Returns: the query, and the subject under its present names.
     func prepare(_ subject: LiveRequest.Subject, columns: [ColumnSchema]?) async throws(SessionError)
@@ -37,7 +41,7 @@ extension SQLSession {
             return (own, subject)
         case .relation(let known, let choice):
             let catalog: Catalog = await backend.catalogForQueries()
-            // After a release, it is the version that serves that counts, unless the client has named another one.
+            // After a release, the serving version counts, unless the client has named an inactive one.
             guard let found: Relation = catalog[known.id] ?? catalog[named: known.name],
                 var relation: Relation = known.inactive == nil ? catalog[catalog.serving(for: found.id)] : found,
                 relation.hasShards

@@ -4,7 +4,11 @@ internal import Dataflow
 internal import Log
 internal import SQL
 
-/// A committed epoch at which ``LiveQueries`` has stopped. The shards keep the epoch while anything refers to this.
+// The state that the actor `LiveQueries` keeps to serve subscriptions. A `Subscriber` is one subscription, and belongs
+// to its client's `SubscriberGroup`. A `Listener` connects it to a `SharedQuery`, which runs once for all subscribers
+// with the same plan. The other types describe epochs, updates and the relations that queries read.
+
+/// A committed epoch that ``LiveQueries`` has reached. The shards keep the epoch while anything refers to this object.
 final class LiveStep {
     let pin: PinnedEpoch
     let catalog: CatalogState
@@ -38,7 +42,8 @@ final class SharedQuery {
         let subject: RelationID?
         /// The limits of time and memory under which it runs. One client's limit must not end another's subscription.
         let limits: String
-        /// The subscription, if the rows depend on more of its session than the plan shows.
+        /// The serial number of the one subscription that may use the query, if its rows depend on more of that session
+        /// than the plan shows.
         let owner: Int?
     }
 
@@ -109,7 +114,8 @@ final class SharedQuery {
 
     var rowByRow: RowByRowQuery? { if case .rowByRow(let query)? = content { query } else { nil } }
 
-    /// The hold whose epoch its rows are of.
+    /// Returns the hold, such as that of an expectation, which keeps the query's rows at an earlier epoch, if there is
+    /// one.
     func hold(at step: LiveStep) -> ViewHold? {
         guard !step.pin.holds.isEmpty else { return nil }
         return step.pin.holds.oldest(over: (rowByRow.map { [$0.relation] } ?? prepared.relations) + inlined)
@@ -161,9 +167,9 @@ final class Listener {
     weak var subscriber: Subscriber?
     /// The updates that wait until the other subscriptions of the group are as far.
     var pending: [QueryUpdate] = []
-    /// Set while it is not known whether the client may get later updates of the query.
+    /// Set while the listener is frozen, because it is not known whether the client may get the query's later updates.
     var baseline: LiveBaseline?
-    /// The updates behind the baseline.
+    /// The updates after the baseline, which the client does not get while the listener is frozen.
     var withheld: [QueryUpdate] = []
 
     init(_ query: SharedQuery, _ subscriber: Subscriber) {
@@ -192,7 +198,7 @@ final class Subscriber {
     /// The columns that the client was told. Empty until the query is first bound.
     var columns: [ColumnSchema] = [] { didSet { columnsHash = LiveToken.hash(of: columns) } }
     private(set) var columnsHash: UInt64 = 0
-    /// nil until it has begun.
+    /// The subscriber's link to its query, or nil until the subscription has begun.
     var listener: Listener?
     /// The listener that the subscriber will have once its first rows, or the difference to them, are known.
     var joining: Listener?
@@ -206,7 +212,7 @@ final class Subscriber {
     var checksum: UInt64?
     /// When its last update was handed over. nil before the first.
     var lastSent: ContinuousClock.Instant?
-    /// What that update has said.
+    /// Whether the last update has marked the rows as stale.
     var isStale: Bool = false
 
     init(id: Int, serial: Int, _ request: LiveRequest, in group: SubscriberGroup) {
@@ -230,7 +236,8 @@ final class SubscriberGroup {
     var subscribers: [Subscriber] = []
     /// The epoch of the group's last batch.
     var epoch: Epoch = .min
-    /// The subscriptions whose last update is older get one with the next batch, even without changes.
+    /// If set, each subscription whose last update is older than this gets one with the next batch, even without
+    /// changes.
     var wantsTokensSince: ContinuousClock.Instant?
     /// The signals of the tasks that wait for the group's next batch.
     var waiting: [AsyncSignal] = []

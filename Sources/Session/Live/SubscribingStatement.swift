@@ -2,14 +2,20 @@ internal import Dataflow
 internal import Log
 package import SQL
 
-/// A statement that begins a subscription. A protocol without cursors sends its events in a form of its own.
+// Lets sessions and protocols run `SUBSCRIBE` without knowing the module that defines it. PostgreSQL's protocol gets
+// the changes as endless rows. A protocol without cursors takes the `Subscription` itself, and sends its events in a
+// form of its own.
+
+/// A statement that begins a subscription.
 package protocol SubscribingStatement: RowStatement {
+    /// Returns the request for the subscription.
+    ///
     /// - Parameter catalog: one that the statement was bound to without an error.
     func request(_ settings: SessionSettings, _ catalog: Catalog) throws(Failure) -> LiveRequest
 }
 
 extension StatementResults {
-    /// Begins the subscription of the last statement. nil if another statement is next.
+    /// Begins the subscription if that is the text's last and next statement, and otherwise returns nil.
     package func subscription() async throws(SessionError) -> Subscription? {
         guard rest.count == 1, transfer == nil, let statement: ParsedStatement = rest.first,
             let own = statement.own as? any SubscribingStatement
@@ -26,8 +32,8 @@ extension SQLSession {
         return own
     }
 
-    /// Runs the first of the statements, and a subscription in a task of its own. A task keeps the memory of its deepest calls
-    /// until it ends, and that of a subscriber's connection lasts.
+    /// Runs the first of the statements. A subscription runs in a task of its own, because a task keeps the memory of
+    /// its deepest calls until it ends, and the task of a subscriber's connection lasts long.
     func executeForClient(_ statements: ArraySlice<ParsedStatement>) async throws(SessionError) -> [StatementResult] {
         guard statements.first?.own is any SubscribingStatement else { return try await execute(statements) }
         let task = Task { () -> Result<[StatementResult], SessionError> in
@@ -40,7 +46,8 @@ extension SQLSession {
         }.get()
     }
 
-    /// The parameters get their types from the query. Their values are put in as quoted texts.
+    /// Prepares a SUBSCRIBE. The parameters get their types from the query, and their values are put in as quoted
+    /// texts.
     func prepare(subscription statement: ParsedStatement, _ text: String, declared: [ColumnSchema?])
         async throws(SessionError) -> PreparedStatement
     {

@@ -3,7 +3,9 @@ package import Dataflow
 internal import Log
 internal import SQL
 
-/// The settings that `ALTER ROLE … SET` stores for new sessions.
+// Applies the settings that `ALTER ROLE … SET` has stored for a user, when a session begins or a request needs them. It
+// also decides which settings can be stored in this way.
+
 extension SessionSettings {
     /// The settings that no role can store, each with what to do instead.
     private static let onlyForSessions: [String: String] = [
@@ -31,7 +33,7 @@ extension SessionSettings {
         return Setting.named(name)?.name ?? name.lowercased()
     }
 
-    /// Takes stored values. One that is no longer valid, such as a zone that this node lacks, is left out as in PostgreSQL.
+    /// Applies stored values. As in PostgreSQL, a value that is no longer valid, such as an unknown zone, is left out.
     package mutating func take(_ stored: [StoredSetting]) {
         for own in stored {
             do throws(SessionError) { self = try setting(own.name, to: own.value) } catch { continue }
@@ -44,7 +46,8 @@ extension SessionSettings {
         style == .standard && texts["search_path"] == nil && catalog?.namespaces[user] == nil
     }
 
-    /// Makes these the settings of a client's new session: it gets its user, and what is stored for that user.
+    /// Makes these the settings of a client's new session, by setting the user and applying that user's stored
+    /// settings.
     ///
     /// - Parameter rights: nil if no rule holds for the client.
     package mutating func begin(for client: Client, _ rights: Rights?, _ policy: Policy?) {

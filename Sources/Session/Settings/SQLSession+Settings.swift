@@ -3,13 +3,16 @@ internal import Dataflow
 internal import Log
 internal import SQL
 
-/// What a session keeps beside its present settings.
+// Runs SET, RESET and SHOW for a session. As in PostgreSQL, settings follow transactions: a rollback undoes a SET, and
+// SET LOCAL ends with its transaction.
+
+/// The earlier values and the bookkeeping that a session needs to restore its settings, and to report their changes.
 struct SettingsHistory {
     /// What RESET goes back to.
     var initial: SessionSettings
     /// What holds after COMMIT, if SET LOCAL has changed something.
     var lasting: SessionSettings?
-    /// The place among the transaction's endings of the newest one that restores the settings.
+    /// The index, among the transaction's endings, of the newest callback that restores the settings.
     var ending: Int?
     /// What the client was told, and whether a setting was changed since.
     var reported: [String: String] = [:]
@@ -18,7 +21,6 @@ struct SettingsHistory {
     var hasChangedBuiltIn: Bool = false
 }
 
-/// SET, RESET and SHOW.
 extension SQLSession {
     /// The most bytes of all values, and the most settings that are kept as text.
     private static let settingBytesMax: Int = 1 << 20
@@ -90,7 +92,8 @@ extension SQLSession {
         history.lasting = nil
     }
 
-    /// Sees to it that the end of the transaction, or ROLLBACK TO, restores what it must.
+    /// Call this before a setting changes. It arranges for the end of the transaction, or ROLLBACK TO, to restore the
+    /// settings.
     func willChangeSettings(isBuiltIn: Bool = true) {
         history.isChanged = history.isChanged || isBuiltIn
         guard let transaction else { return }
@@ -122,7 +125,7 @@ extension SQLSession {
             )
         } else {
             guard var value: String = shown.text(of: name) else { return nil }
-            // Over HTTP, this one has always been in milliseconds.
+            // Over HTTP, this setting is shown in milliseconds, as clients expect.
             if !beginsImplicitly, name == "statement_timeout", let count: Int64 = Setting.milliseconds(value), count > 0
             {
                 value = "\(count)ms"
@@ -137,7 +140,7 @@ extension SQLSession {
 }
 
 extension SessionSettings {
-    /// The settings with this change. A name with a point in it is the application's own, and takes any value.
+    /// Returns the settings with this change. A name with a dot in it is the application's own, and takes any value.
     func setting(_ name: String, to text: String) throws(SessionError) -> SessionSettings {
         var changed: SessionSettings = self
         guard let setting: Setting = Setting.named(name) else {

@@ -2,6 +2,9 @@ internal import Coordination
 internal import Dataflow
 internal import SQL
 
+// The list of all settings that SET, RESET and SHOW know. Some change how Dataprism behaves, some only report facts,
+// and some are accepted without effect because PostgreSQL's clients send them.
+
 extension Setting {
     package static let all: [Setting] = (effective + waits + styles + transactions + facts + accepted).sorted {
         $0.name.lowercased() < $1.name.lowercased()

@@ -28,7 +28,7 @@ package struct Setting: Sendable {
         return Setting(name: name, summary: summary, kind: kind, text: { _ in value }, change: nil)
     }
 
-    /// One of a few words. The first is the default. `effect` is told the word.
+    /// Makes a setting whose value is one of a few words. The first word is the default. `effect` gets the chosen word.
     static func choice(
         _ name: String, _ words: [String], _ summary: String, also others: [String: String] = [:],
         effect: @escaping @Sendable (inout SessionSettings, String) -> Void = { _, _ in }
@@ -90,7 +90,7 @@ package struct Setting: Sendable {
         ("ms", 1), ("s", 1000), ("min", 60_000), ("h", 3_600_000), ("d", 86_400_000),
     ]
 
-    /// `5000`, `1.5s`, `2 min`, as PostgreSQL reads them.
+    /// Parses a length of time such as `5000`, `1.5s` or `2 min`, as PostgreSQL does.
     static func milliseconds(_ text: String) -> Int64? {
         let rest: Substring = text.drop { $0 == " " }
         let digits: Substring = rest.prefix { $0.isNumber || $0 == "." }

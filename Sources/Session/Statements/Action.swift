@@ -8,7 +8,7 @@ package import SQL
 /// rights, and then calls ``body`` with a ``Context``. If another change of the catalog came first, the statement is
 /// checked and run again.
 package struct Action: StatementAction {
-    /// What an action works with.
+    /// The client, its rights and the node's services, as an action's body gets them.
     package struct Context {
         package let sessions: Sessions
         package let caller: Caller
@@ -30,7 +30,7 @@ package struct Action: StatementAction {
 
     /// The statement, as errors name it.
     let name: String
-    /// What the client must be allowed.
+    /// The rights that the client must have.
     let needs: [Demand]
     /// Whether the action changes nothing. Only such an action may run inside a transaction, because ROLLBACK cannot
     /// undo an action.

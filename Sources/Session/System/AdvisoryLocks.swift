@@ -2,8 +2,9 @@ internal import Coordination
 internal import Dataflow
 internal import SQL
 
-/// A lock whose meaning the clients agree on, like PostgreSQL's advisory locks. It is taken like the lock of a table,
-/// but under a name that no topic can have, so it holds on all nodes.
+/// A lock whose meaning the clients agree on, like PostgreSQL's advisory locks. It reuses the locks of tables, which
+/// one node, the driver, grants for the whole cluster by the names of the tables' topics. An advisory lock has a name
+/// that no topic can have, so it never collides with a table's lock.
 struct AdvisoryLock {
     let tableLock: TableLock
     /// How often the session must unlock it.
@@ -49,7 +50,8 @@ extension SQLSession {
         throw SessionError(.execution, .lockNotAvailable, "canceling statement due to lock timeout")
     }
 
-    /// A new driver knows no locks. Their sessions are told once.
+    /// Checks that the session still holds an advisory lock. When another node becomes the driver, which grants all
+    /// locks, the former locks are lost. This then forgets the lock and throws, so the session is told once.
     func confirmLock(_ name: String) async throws(SessionError) {
         guard let tableLock: TableLock = advisoryLocks[name]?.tableLock else { return }
         do throws(SessionError) {

@@ -2,10 +2,10 @@ package import Dataflow
 internal import SQL
 internal import Synchronization
 
-/// The calls of the functions of advisory locks in one query.
+/// Carries out one query's calls of advisory lock functions, such as `pg_advisory_lock`.
 ///
-/// A wait for a lock may be long, and must not hold up a thread for queries. So the query only notes the first call that
-/// has no answer yet. The session answers that one, and runs the query again.
+/// A wait for a lock may be long, and must not hold up a thread for queries. So the query only notes the first call
+/// that has no answer yet. The session carries out that call, and runs the query again.
 package final class LockCalls: Sendable {
     package typealias Call = @Sendable (isolated SQLSession) async throws(SessionError) -> Datum
 
@@ -25,7 +25,7 @@ package final class LockCalls: Sendable {
 
     package var mayHaveLocks: Bool { hadLocks || state.withLock { !$0.answers.isEmpty || $0.waiting != nil } }
 
-    /// NULL in a run that will be repeated.
+    /// Returns the answer to the query's next call, or NULL if there is none yet. The run is then repeated.
     package func answer(to call: @escaping Call) throws(RowFailure) -> Datum {
         let answer: Datum? = state.withLock { state in
             guard let place: Int = state.made, place < Self.countMax else { return nil }

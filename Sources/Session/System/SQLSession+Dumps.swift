@@ -2,7 +2,9 @@ internal import Coordination
 internal import Dataflow
 internal import SQL
 
-/// What `pg_dump` sees. PostgreSQL's catalogue has no place for some of ours.
+// Adapts the catalog to `pg_dump`. PostgreSQL has no statements for some of Dataprism's objects, such as sinks and
+// alerts. So these are hidden from a dump, and the user gets a warning about what the dump lacks.
+
 extension SQLSession {
     /// Returns a warning that names what a dump will lack. Returns nil if the client is not making a dump, or if the
     /// dump is complete.

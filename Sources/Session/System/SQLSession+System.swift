@@ -3,9 +3,13 @@ package import Dataflow
 internal import SQL
 internal import Synchronization
 
-/// Gives a plan the rows of the system's relations, and the values of its functions.
+// Lets a query read system tables, such as those of `pg_catalog`, and call functions that look at the session. Their
+// rows and values are put into the plan before it runs. Calls of `set_config` are collected, and applied to the session
+// afterwards.
+
 extension SQLSession {
-    /// A plan that names nothing of ``SystemObjects`` any more. It can run as long as the lease is kept.
+    /// Returns the plan with the system's rows and values in place of all ``SystemObjects``. It can run as long as the
+    /// lease is kept.
     func filled(_ given: QueryPlan) async throws(SessionError) -> (plan: QueryPlan, lease: FunctionLease?) {
         configured = nil
         let clock: Int64? = settings.asOf == nil ? transaction?.clock : nil
@@ -36,7 +40,7 @@ extension SQLSession {
     }
 }
 
-/// The calls of `set_config` in one query, which runs apart from its session.
+/// Collects the calls of `set_config` in one query, which runs apart from its session and cannot change it directly.
 package final class SettingChanges: Sendable {
     package typealias Change = (name: String, value: String?, isLocal: Bool)
 

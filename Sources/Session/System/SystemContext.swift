@@ -4,8 +4,8 @@ internal import Log
 package import SQL
 internal import Synchronization
 
-/// The schemas `pg_catalog`, `information_schema` and `dataprism`, and the functions that look at the catalog or the
-/// session. The module `SystemTables` has them.
+/// Provides the schemas `pg_catalog`, `information_schema` and `dataprism`, and the functions that look at the catalog
+/// or the session. The module `SystemTables` implements this protocol, so that `Session` need not depend on it.
 package protocol SystemSchemas: Sendable {
     /// What the binder must know about the system's tables and functions.
     var objects: SystemObjects { get }

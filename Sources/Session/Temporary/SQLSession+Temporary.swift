@@ -4,14 +4,18 @@ internal import Dataflow
 internal import Log
 internal import SQL
 
+// Keeps the rows of a session's temporary tables, which never reach the log. A temporary table is treated like a table
+// that the open transaction has created. COMMIT gives its records to the session instead of the log, and the next
+// transaction borrows them.
+
 /// What a session keeps of its temporary relations between transactions.
 struct TemporaryStore {
     struct Table {
         var records: TopicRecords
         var numbers: [String: Int64]
-        /// How many records there were when none of them was out of date.
+        /// The number of records at the last compaction, when none of them was out of date.
         var tidyCount: Int
-        /// nil while a transaction has it, and after a rollback.
+        /// The decoded rows. This is nil while a transaction has borrowed them, and after a rollback.
         var decoded: TransactionTable?
     }
 
@@ -23,8 +27,6 @@ struct TemporaryStore {
     var byteCount: Int { tables.values.reduce(0) { $0 + $1.records.byteCount + ($1.decoded?.byteCount ?? 0) } }
 }
 
-/// A temporary table is like one that its transaction has created. COMMIT gives its records to the session instead of the log,
-/// and the next transaction borrows them.
 extension SQLSession {
     var temporary: TemporaryRelations { settings.temporary ?? transaction?.work.temporary ?? temporaryStore.relations }
 
@@ -100,7 +102,7 @@ extension SQLSession {
         return store
     }
 
-    /// The memory that the transaction has held goes to the session.
+    /// Stores the temporary tables after a commit. The memory that the transaction has held goes to the session.
     func keep(_ store: TemporaryStore, after ended: Transaction) {
         _ = ended.reservation?.set(0)
         temporaryStore = store

@@ -2,7 +2,8 @@ internal import Coordination
 internal import Dataflow
 internal import SQL
 
-/// The definitions of a session's temporary tables and views.
+/// The definitions of a session's temporary tables and views. They are not in the cluster's catalog, so this type adds
+/// them to the catalog that the session's statements see, and keeps their changes apart from the cluster's.
 struct TemporaryRelations: Sendable {
     @Indirect private var own: Catalog { didSet { isEmpty = own.state.relations.isEmpty } }
     /// Whether there are no temporary relations. It is stored because each prepared query asks.
@@ -72,7 +73,8 @@ struct TemporaryRelations: Sendable {
         return (mine, others)
     }
 
-    /// Refuses what would outlast the session, but needs something of it.
+    /// Refuses an operation that is not possible for temporary relations, or that would make a lasting object depend on
+    /// one.
     func check(_ operation: CatalogOperation) throws(SessionError) {
         switch operation {
         case .create(let new) where new.relation.isTemporary:

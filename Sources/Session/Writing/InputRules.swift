@@ -23,7 +23,7 @@ package struct InputRules: Sendable {
         }
     }
 
-    /// The name of a constraint that such input could break unnoticed. nil if there is none.
+    /// Returns the name of a unique or foreign key that such records could break unnoticed, or nil if there is none.
     package func bypassedKey(ifItDeletes deletes: Bool) -> String? {
         rules.first { $0.kind == .key || deletes && $0.kind == .referenceToPrimaryKey }?.name
     }

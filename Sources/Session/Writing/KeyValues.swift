@@ -30,7 +30,8 @@ final class KeyValues {
         )
     }
 
-    /// -1 for values with a NULL, which equal no others.
+    /// Returns the slot of each value, and adds the new values. A value with a NULL gets -1, because it equals no
+    /// other.
     func slots(of values: Delta) -> [Int32] {
         var slots: [Int32] = Array(repeating: 0, count: values.count)
         table.findOrInsert(table.encoder.encode(values.columns, count: values.count), &slots)
@@ -48,7 +49,8 @@ final class KeyValues {
         return slots(of: own) != slots(of: others)
     }
 
-    /// Keeps the values of `rows`, unless their partners in `others` have the same. With `keepsBoth`, those of the partners follow.
+    /// Notes the key's values in `rows` for the check at the statement's end, unless the same row of `others` has the
+    /// same value. With `keepsBoth`, the values of `others` follow as further columns.
     func note(_ rows: Delta, beside others: Delta?, keepsBoth: Bool = false) throws(SessionError) {
         var values: Delta = try values(of: rows)
         var slots: [Int32] = slots(of: values)

@@ -53,7 +53,7 @@ package enum RecordEncoder {
     /// The JSON name and value of one column, for each row.
     private struct Fields {
         private(set) var bytes: [UInt8] = []
-        /// Begins with 0.
+        /// The offset in `bytes` at which each row's field ends, after a first element of 0.
         private(set) var ends: [Int] = [0]
 
         init(_ column: Column, after prefix: [UInt8]) {

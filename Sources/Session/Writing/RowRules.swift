@@ -1,7 +1,8 @@
 package import Dataflow
 internal import SQL
 
-/// Makes rows of a table from the rows of a source, and checks them against the table's constraints.
+/// Turns the rows of a write's source, such as VALUES or a query, into rows of the target table. It computes their
+/// columns, including generated ones, and checks NOT NULL and CHECK constraints, with PostgreSQL's errors.
 struct RowRules {
     private let target: WriteTarget
     let rewrite: WritePlan.Rewrite

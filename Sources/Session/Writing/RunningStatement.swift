@@ -2,7 +2,8 @@ internal import Coordination
 internal import Dataflow
 internal import SQL
 
-/// The state that all writes of one statement share.
+/// The state that all writes of one statement share. A statement such as MERGE has several steps that write. They must
+/// all see the tables as they were when the statement began, and their keys are checked together at its end.
 package final class RunningStatement {
     typealias Removal = (key: ForeignKey, action: String?, values: [Delta])
 

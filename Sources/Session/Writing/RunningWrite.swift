@@ -101,7 +101,7 @@ final class RunningWrite {
         self.referrers = referrers
     }
 
-    /// Tells the keys of rows that come, go, or change in pairs.
+    /// Notes the key values of rows that are added, removed, or changed from `old` to `new`, for later checks.
     func note(old: Delta?, new: Delta?) throws(SessionError) {
         if let new, new.count > 0 {
             for values in checked { try values.note(new, beside: old) }
@@ -116,7 +116,7 @@ final class RunningWrite {
         }
     }
 
-    /// Leaves what it has noted to the statement's end.
+    /// Passes the noted key values to the statement, which checks them at its end.
     func handOverKeys() {
         statement.checks += checked.filter { !$0.noted.isEmpty }.map { KeyCheck($0.key, $0.noted) }
         for (key, values) in referrers where !values.noted.isEmpty {
@@ -154,7 +154,7 @@ final class RunningWrite {
         return exchange(&waiting, with: [])
     }
 
-    /// The task whose records must be taken before it goes on.
+    /// Returns the oldest encoding task if the write must wait for it: because too many are running, or at the end.
     func nextTask(isEnding: Bool) -> Task<Encoded, Never>? {
         encoding.count > (isEnding ? 0 : Self.tasksMax) ? encoding.removeFirst() : nil
     }
@@ -198,7 +198,8 @@ final class RunningWrite {
         return encoded
     }
 
-    /// Plain values that fit their columns are always read back, so large amounts of them are not tried.
+    /// Whether the table could refuse one of the records. Plain values that fit their columns can always be read back,
+    /// so large amounts of them are not decoded on trial.
     private static func mayRefuse(_ table: TableSchema, _ records: RecordSet) -> Bool {
         table.eventTime != nil || table.format != .json || !table.rules.isLenient
             || table.columns.contains { $0.type == .json || $0.type == .jsonb || $0.type.element != nil }

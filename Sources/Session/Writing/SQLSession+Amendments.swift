@@ -5,13 +5,17 @@ internal import Log
 internal import Reading
 internal import SQL
 
+// UPDATE, DELETE and TRUNCATE of tables without a primary key. No new record can replace a row of such a table. So
+// these statements collect an amendment, which makes the rows' records in the log void and admits replacements, and
+// which COMMIT applies.
+
 /// A table, and the amendments that it is to have.
 package struct AmendedTable: Sendable {
     package var table: Relation
     package var all: [Amendment]
-    /// What they differ in from its present ones.
+    /// The amendment in which ``all`` differs from the table's present amendments.
     package var changed: Amendment
-    /// What the list of releases calls it.
+    /// The description of the change in the list of releases.
     package var source: String
 
     package init(table: Relation, all: [Amendment], changed: Amendment, source: String) {
@@ -83,7 +87,6 @@ extension Delta {
     }
 }
 
-/// UPDATE, DELETE and TRUNCATE of tables without a key.
 extension SQLSession {
     func amend(_ source: Rows, _ rules: RowRules, _ write: RunningWrite) async throws(SessionError) {
         let (open, deletes): (Transaction, Bool) = (write.open, write.plan.verb == .delete)
@@ -93,7 +96,7 @@ extension SQLSession {
         let place: Int = rules.rewrite.carried.upperBound
         while let batch: Delta = try await source.pull() {
             guard batch.count > 0 else { continue }
-            // A join may give a row several times. The first counts.
+            // A join may give a row several times. Only its first occurrence counts.
             let isNew: [Bool] = batch.places(at: place).map {
                 seen[$0.partition, default: []].insert($0.offset).inserted
             }
@@ -169,7 +172,7 @@ extension SQLSession {
 }
 
 extension TransactionWork {
-    /// A transaction makes one amendment of a table.
+    /// Merges an amendment into the earlier one of the same table, because a transaction makes only one for each table.
     fileprivate mutating func add(_ later: PendingAmendment) {
         guard let place: Int = amendments.firstIndex(where: { $0.table.id == later.table.id }) else {
             return amendments.append(later)

@@ -4,8 +4,10 @@ internal import Dataflow
 internal import Log
 internal import SQL
 
-/// COMMIT. All that can refuse it comes first. Then one step commits it: an append if it has only rows, and otherwise a change
-/// of the catalog.
+// Carries out COMMIT. All checks that can refuse the transaction come first. Then a single step commits it: an append
+// to the log if it has only rows, and otherwise a change of the catalog. In that case the rows are first written to a
+// journal, so that the driver can complete the commit if this session fails.
+
 extension SQLSession {
     func commit(_ ended: Transaction) async throws(SessionError) -> StatementResult {
         var result: StatementResult = StatementResult(.session("COMMIT"))
@@ -38,7 +40,7 @@ extension SQLSession {
             let own: Catalog = ended.work.catalog ?? newest
             try await context.check(ended.work.grants(asIn: own, own), own)
         }
-        // It may have dropped the table since.
+        // The transaction may have dropped an amended table since.
         let pending: [PendingAmendment] = ended.work.amendments.filter {
             !$0.void.isEmpty && (ended.work.catalog ?? newest)[$0.table.id] != nil || newest[$0.table.id] == nil
         }
@@ -122,7 +124,8 @@ extension SQLSession {
         return nil
     }
 
-    /// Rows that were written without reading any need their lock only now. So do tables that SERIALIZABLE has read.
+    /// Takes the locks that are needed only at COMMIT: those of tables that were written without being read, and those
+    /// of tables that a SERIALIZABLE transaction has read.
     private func takeLastLocks(of ended: Transaction) async throws(SessionError) {
         for topic in ended.work.topics.keys.sorted() {
             _ = try await takeLock(ofTopic: topic, named: topic, in: ended)
@@ -153,7 +156,8 @@ extension SQLSession {
         }
     }
 
-    /// Makes one change of all definitions and amendments. `work` becomes the work as it was done. Returns what to tell the client.
+    /// Makes one change of the catalog with all definitions and amendments. If the statements have to be bound again,
+    /// `work` becomes their new result. Returns the notices for the client.
     private func changeCatalog(
         _ work: inout TransactionWork, _ amended: [AmendedTable], _ journaled: PendingCommit?, _ lock: TableLock?,
         _ context: Action.Context
@@ -270,7 +274,8 @@ extension SQLSession {
         return work
     }
 
-    /// A cancel does not end the append, because nobody would know its outcome then.
+    /// Appends the transaction's rows. A cancellation does not end the append, because nobody would know its outcome
+    /// then.
     private func append(_ work: TransactionWork, _ commit: PendingCommit?, in lock: TableLock?)
         async throws(SessionError) -> Frontier
     {
@@ -307,7 +312,8 @@ extension SQLSession {
 }
 
 extension TransactionWork {
-    /// The tables that it has written to, and that get readers from it: by another name, or through a new plain view.
+    /// The tables that the transaction has written to, and that it also exposes to readers: under another name, or
+    /// through a new plain view.
     fileprivate var exposedTables: [RelationID] {
         topics.values.flatMap(\.tables).filter { table in
             guard let catalog, !catalog.standsBy(table) else { return false }

@@ -3,8 +3,10 @@ package import Dataflow
 internal import Log
 internal import SQL
 
-/// Pushes wait for no transaction, and `ALTER TABLE` waits only for transactions that hold a lock. So COMMIT checks
-/// that the transaction's rows still fit their tables.
+// The checks that COMMIT makes because a transaction's locks do not keep everything out. Pushes over HTTP wait for no
+// transaction, and `ALTER TABLE` waits only for transactions that hold a lock. So COMMIT briefly holds back other
+// input, and checks that the transaction's rows still fit their tables.
+
 extension SQLSession {
     func checkRows(of ended: Transaction, _ catalog: Catalog) throws(SessionError) {
         for (id, known) in ended.work.rules {
@@ -35,7 +37,7 @@ extension SQLSession {
         }
     }
 
-    /// A version of the table that serves now, or is about to, must take the rows too.
+    /// Throws unless the version of the table that serves now, or is about to, accepts the rows too.
     private func checkVersions(of rows: TransactionWork.Rows, _ topic: String, _ catalog: Catalog) throws(SessionError)
     {
         let written: [TableSchema] = rows.tables.compactMap { catalog[$0]?.schema }
@@ -172,7 +174,8 @@ extension SQLSession {
         return found
     }
 
-    /// Lets others write again once all nodes have the open transaction's change of the catalog. It keeps what its own rows need.
+    /// Lets others write again once all nodes have the open transaction's change of the catalog. The transaction keeps
+    /// the locks and holds that its own rows need.
     package func releaseWriters() async {
         guard let open: Transaction = transaction,
             open.work.topics.values.allSatisfy({ $0.updated.isEmpty && $0.earliestTime == nil })
@@ -181,7 +184,8 @@ extension SQLSession {
         if open.work.topics.isEmpty { await open.lock?.release() }
     }
 
-    /// Outside `BEGIN`, a statement leaves the pushed rows as they are, as if it had come first. A transaction fails.
+    /// Handles rows that a push has changed since the transaction read them. A statement outside `BEGIN` leaves those
+    /// rows as they are, as if it had come before the push. A transaction fails.
     private func giveWay(toPushesOf table: TableSchema, in ended: Transaction) async throws(SessionError) {
         guard var rows: TransactionWork.Rows = ended.work.topics[table.topic] else { return }
         let keys = TransactionTable(table, isNew: false)

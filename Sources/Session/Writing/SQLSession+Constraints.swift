@@ -4,6 +4,10 @@ package import Dataflow
 internal import Log
 package import SQL
 
+// Enforces unique and foreign keys for SQL writes, including CASCADE and deferred checks, and validates constraints
+// that a transaction adds. The checks are ordinary queries that run under table locks. Whoever changes either side of a
+// foreign key holds the lock of the referring table.
+
 /// Values for which a unique or a foreign key must hold, at the end of their statement or of its transaction.
 struct KeyCheck {
     /// The topic of the table that has the constraint. It identifies the table, which may get a new version before the
@@ -32,9 +36,8 @@ struct AddedRule {
     let isValidated: Bool
 }
 
-/// Unique and foreign keys. Whoever changes either side of a foreign key has the lock of the table that refers.
 extension SQLSession {
-    /// Does the actions of foreign keys, which may cause more, and then checks all keys.
+    /// Carries out the actions of foreign keys, which may cause further actions, and then checks all keys.
     func enforceKeys(after statement: RunningStatement, in open: Transaction) async throws(SessionError) {
         var removals: ArraySlice<RunningStatement.Removal> = statement.removals[...]
         while let (key, action, values) = removals.popFirst() {
@@ -54,7 +57,7 @@ extension SQLSession {
         try await run(statement.checks, in: open)
     }
 
-    /// SET CONSTRAINTS. No names stand for all.
+    /// Runs SET CONSTRAINTS. An empty list of names stands for ALL.
     package func setConstraints(_ names: [String], areDeferred: Bool) async throws(SessionError) {
         guard let open: Transaction = transaction else { return }
         if names.isEmpty { open.work.deferrals = [nil: areDeferred] }
@@ -134,7 +137,7 @@ extension SQLSession {
         if let schema: TableSchema = table.schema, isPushed(schema) { try await takeLock(on: schema, in: open) }
     }
 
-    /// Later reads see all that is committed to the table now, although others may go on writing to it.
+    /// Makes later reads see all that is committed to the table now, although others may go on writing to it.
     private func readNewest(of table: Relation, in open: Transaction) async throws(SessionError) {
         guard let schema: TableSchema = table.schema, isPushed(schema), !isPrivate(table.id, in: open) else { return }
         if let held: Frontier = open.lock?.frontier(of: schema.topic) {

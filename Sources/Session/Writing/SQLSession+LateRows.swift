@@ -5,7 +5,10 @@ internal import Log
 internal import Reading
 internal import SQL
 
-/// A late record becomes a dead letter, but a statement must fail instead. So COMMIT judges its rows before it appends them.
+// Fails a transaction whose rows would be late, which means too far behind the table's newest event time. The table
+// would turn such a record into a dead letter, but a statement must fail instead. So COMMIT checks the rows before it
+// appends them.
+
 extension SQLSession {
     /// Waits until the workers have read the table up to `end`, so that their reports cover these records.
     func awaitReading(of table: TableSchema, upTo end: Frontier?, in ended: Transaction) async throws(SessionError) {
@@ -40,7 +43,8 @@ extension SQLSession {
 }
 
 extension TransactionWork.Rows {
-    /// Rows are not judged if they would still be in time after so many microseconds, whatever others append until then.
+    /// Rows are not checked if they would still be in time after this many microseconds, whatever others append until
+    /// then.
     private static let safetyMargin: Int64 = 30_000_000
 
     /// The tables that statements have written these rows to, unless the clock shows that no row can be late in them.

@@ -4,7 +4,9 @@ internal import Dataflow
 internal import Log
 internal import SQL
 
-/// How a transaction reads a table: under the table's lock, and together with its own uncommitted rows.
+// Lets a transaction read tables consistently. It takes the tables' locks, which last until the transaction ends, and
+// supplies the transaction's own uncommitted rows to its queries.
+
 extension SQLSession {
     /// Takes the locks that a query asks for. Returns the transaction's changes of the tables that it reads.
     func prepare(toRead relations: [RelationID], for plan: QueryPlan) async throws(SessionError) -> [RelationID:
@@ -28,7 +30,7 @@ extension SQLSession {
             guard open.work.topics[table.topic] != nil || open.work.created[id] != nil || pending != nil else {
                 continue
             }
-            // The transaction's new version speaks for it.
+            // If the query also reads the transaction's new version of this table, that version covers this one.
             if relations.contains(where: { $0 != id && open.work.firstVersion(of: $0) == id }) { continue }
             var rows: UncommittedRows = try await transactionTable(table, in: open).rows(
                 open.work.topics[table.topic]?.records ?? TopicRecords())
@@ -72,7 +74,7 @@ extension SQLSession {
         open.work.created[open.work.firstVersion(of: id)] != nil || temporary.has(id)
     }
 
-    /// The node reads a table only once it is created.
+    /// Throws if a table that the transaction has created has earlier records. The node reads these only after COMMIT.
     private func requireNoRecords(of table: TableSchema) async throws(SessionError) {
         let runtime: NodeRuntime = backend.runtime
         do throws(CoordinationError) {

@@ -2,8 +2,10 @@ internal import Coordination
 internal import Dataflow
 internal import SQL
 
-/// A statement's records say what they mean only under the primary key that it was bound with. An UPDATE of a column of the
-/// next key, for example, would leave the former row there. So no write goes across a change of the key.
+// Keeps a write from crossing a change of its table's primary key. A statement's records mean the right thing only
+// under the key that it was bound with. An UPDATE of a column of the next key, for example, would leave the former row
+// in place. So such a statement is bound again, or fails.
+
 extension SQLSession {
     private static let newKeyDetail: String = "The table has got another primary key."
 

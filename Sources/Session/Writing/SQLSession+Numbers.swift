@@ -2,6 +2,10 @@ package import Coordination
 package import Dataflow
 internal import SQL
 
+// Draws the numbers of serial and identity columns and of sequences, and implements `nextval`, `setval`, `currval` and
+// `lastval`. The numbers come from the cluster, except for tables that the open transaction has created or restarted
+// and for temporary tables, which the session numbers itself.
+
 /// The numbers that a session has drawn last.
 struct DrawnNumbers {
     /// The number that the session has drawn last, by table and by the column's index.
@@ -9,7 +13,6 @@ struct DrawnNumbers {
     fileprivate var last: (table: RelationID, column: Int)?
 }
 
-/// The numbers of serial and identity columns.
 extension SQLSession {
     /// The column with the next numbers in place of its NULLs.
     func numbered(_ column: Column, _ index: Int, _ write: RunningWrite) async throws(SessionError) -> Column {
@@ -92,7 +95,7 @@ extension SQLSession {
         draw.step = identity.step
         while true {
             if let first: Int64 = try await self.draw(draw) { return first }
-            // The very first number is above those that the table has got in other ways.
+            // No number has been drawn yet. The first one must be above those that the table has got in other ways.
             draw.start = identity.start
             if target.relation.isSequence { continue }
             let outer: SettingChanges? = configured
@@ -106,7 +109,7 @@ extension SQLSession {
     }
 }
 
-/// What `nextval`, `setval`, `currval` and `lastval` do.
+/// The functions `nextval`, `setval`, `currval` and `lastval`.
 extension SQLSession {
     package func nextNumber(of index: Int, in table: Relation) async throws(SessionError) -> Int64 {
         let open: Transaction = transaction ?? Transaction(settings.transactionModes, isImplicit: true)

@@ -3,7 +3,10 @@ package import Dataflow
 internal import Log
 internal import SQL
 
-/// Runs a prepared write for many lists of arguments at once. See ``RepeatedWrite``.
+// Runs a prepared INSERT, UPDATE or DELETE for many lists of arguments as one write, which saves the cost of a
+// statement for each row. The results are those that single runs would have. `RepeatedWrite` says which statements
+// qualify.
+
 extension SQLSession {
     /// Runs the statement for the first few of these lists, or for all, with the results that single runs would have.
     ///
@@ -38,8 +41,8 @@ extension SQLSession {
         return results
     }
 
-    /// Checks the client's rights, and returns the statement's plan with its parameters. nil if it has none, or if the
-    /// transaction reads otherwise than the newest rows of the committed tables.
+    /// Checks the client's rights, and returns the statement's plan with its parameters still open. Returns nil if
+    /// there is no such plan, or if the transaction reads anything but the newest rows of committed tables.
     private func generalPlan(of known: PreparedStatement, _ values: [Datum], _ open: Transaction)
         async throws(SessionError) -> WritePlan?
     {
@@ -138,7 +141,7 @@ extension SQLSession {
 }
 
 extension RepeatedWrite.Steps {
-    /// What the query makes of rows, each with the arguments of its run. Also returns the runs of the rows that remain.
+    /// Applies the steps to rows, each with the arguments of its run. Returns the resulting rows and their runs.
     func apply(to rows: Delta, ofRuns runs: [Int32], _ arguments: Delta) throws(SessionError) -> (
         runs: [Int32], rows: Delta
     ) {

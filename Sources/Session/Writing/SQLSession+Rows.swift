@@ -4,8 +4,9 @@ internal import Log
 internal import Reading
 internal import SQL
 
-/// The steps that each written row goes through: it gets its numbers, is checked against the constraints, and meets the
-/// existing row with its key.
+// The steps that each row of an INSERT, UPDATE or DELETE goes through. The row gets its serial numbers, is checked
+// against constraints and policies, and is compared with the existing row that has its primary key.
+
 extension SQLSession {
     private typealias KeyStatus = TransactionTable.KeyStatus
 
@@ -105,7 +106,7 @@ extension SQLSession {
         try await settle(write)
     }
 
-    /// Notes that the rows have their keys now, unless another row has one of them.
+    /// Marks the rows' keys as written by this write. Throws if another row has one of these keys.
     private func claim(_ rows: Delta, _ rules: RowRules, _ keys: TransactionTable, _ write: RunningWrite)
         async throws(SessionError)
     {
@@ -181,7 +182,7 @@ extension SQLSession {
             Delta(columns: Array($0.columns[..<width]), count: $0.count)
         }
         let all: Delta = found.isEmpty ? rows.gather([]) : Delta(joining: found)
-        // Of a key's own changes, the last one counts.
+        // If the transaction has changed a key's row several times, the last change counts.
         let places: [Int32: Int32] = Dictionary(zip(keys.slots(of: all), 0...)) { $1 }
         return all.gather(slots.compactMap { places[$0] })
     }
@@ -192,7 +193,8 @@ extension SQLSession {
 
     // MARK: UPDATE and DELETE
 
-    /// The source's rows begin with the old ones. If it has one several times, the first counts.
+    /// Updates or deletes the rows of `source`, which begin with the old rows' columns. If a row occurs several times,
+    /// only its first occurrence counts.
     func change(_ source: Rows, _ rules: RowRules, _ write: RunningWrite) async throws(SessionError) {
         guard let keys: TransactionTable = write.keys else { return try await amend(source, rules, write) }
         let (table, deletes): (TableSchema, Bool) = (write.table, write.plan.verb == .delete)

@@ -1,7 +1,9 @@
 internal import Dataflow
 internal import SQL
 
-/// ON CONFLICT for unique keys. Under its lock, a statement asks the table which rows have the values that it writes.
+// `INSERT … ON CONFLICT` for unique keys. While it holds the table's lock, the statement queries which rows already
+// have the values that it writes. An "arbiter" is a unique key on which a conflict is detected.
+
 extension SQLSession {
     /// Divides the rows of an INSERT … ON CONFLICT into new ones and, for DO UPDATE, old ones with the rows they meet.
     func arbitrate(_ rows: Delta, updates: Bool, _ write: RunningWrite) async throws(SessionError) -> (

@@ -5,15 +5,19 @@ internal import Log
 internal import Reading
 package import SQL
 
+// Runs the statements that write rows: INSERT, UPDATE, DELETE, MERGE, TRUNCATE and `COPY … FROM`. They take their
+// locks, run their queries, and add the resulting records to the open transaction, which appends them to the log at
+// COMMIT.
+
 /// A `COPY … FROM` that is under way.
 package struct CopyTarget: Sendable {
     /// The columns that each batch must have.
     package let columns: [ColumnSchema]
 }
 
-/// Statements that add records to their transaction.
 extension SQLSession {
-    /// A statement of several steps takes its locks first, and keeps the rows that all its steps see.
+    /// Begins a writing statement. A statement of several steps takes its locks first, and fixes the rows that all its
+    /// steps see.
     func begin(statement plan: WritePlan, in open: Transaction) async throws(SessionError) -> RunningStatement {
         let statement: RunningStatement = RunningStatement(in: open)
         guard !plan.steps.isEmpty || plan.form == .alter else { return statement }
@@ -137,7 +141,7 @@ extension SQLSession {
             return write
         }
         let onlyAdds: Bool = [.insert, .copy, .create].contains(plan.verb) && plan.conflict == nil
-        // What it writes may depend on the rows that are there.
+        // The rows to write may depend on the table's present rows.
         let readsTable: Bool =
             plan.rewrite?.query?.relations.contains {
                 $0 == target.schema.id || $0 == target.relation.inheritance?.from
@@ -149,7 +153,8 @@ extension SQLSession {
         return write
     }
 
-    /// Takes the records that are ready. At the end, it waits for all.
+    /// Adds the encoded records that are due to the transaction, and counts their memory. With `isEnding`, it waits for
+    /// all.
     func settle(_ write: RunningWrite, isEnding: Bool = false) async throws(SessionError) {
         while let task: Task<RunningWrite.Encoded, Never> = write.nextTask(isEnding: isEnding) {
             try write.take(await task.value)
@@ -236,7 +241,7 @@ extension SQLSession {
                 records.append(key: RecordMarker.key([.truncate]), value: nil)
                 try write.take(RunningWrite.Encoded(records: records))
             } else {
-                // Its reading rules know no mark for that, so each row is deleted.
+                // The table's reading rules know no record that marks a truncation, so each row is deleted.
                 let keys: Rows = try await rows { catalog throws(SQLError) in try target.rows(catalog) }
                 while let batch: Delta = try await keys.pull() {
                     write.add(batch, written: target.schema.primaryKey, deletes: true)
@@ -279,7 +284,7 @@ extension SQLSession {
         }
     }
 
-    /// The result has the number of rows. They take effect when the transaction ends.
+    /// Ends the COPY. The result has the number of rows, which take effect when the transaction ends.
     package func endCopy(_ target: CopyTarget) async throws(SessionError) -> StatementResult {
         guard let write: RunningWrite = exchange(&copying, with: nil)?.write else { throw Self.noCopy }
         let result: StatementResult = try await end(write)

@@ -24,7 +24,7 @@ final class TransactionTable {
     private var keys: KeyTable?
     /// The ``KeyStatus`` of each key, indexed by the key's slot.
     var marks: [Int32] = []
-    /// Whether no committed row counts, so that an unknown key is absent. nil if nobody has looked.
+    /// Whether no committed row counts, so that an unknown key is absent. nil if that has not been checked yet.
     var isEmptied: Bool?
 
     /// Uncommitted rows have no offsets yet. They get offsets from this value on, so that they come after all committed
@@ -73,7 +73,7 @@ final class TransactionTable {
         indexedCount = records.count
     }
 
-    /// The next transaction numbers its statements anew.
+    /// Forgets which statement has written each key, because the next transaction numbers its statements anew.
     func forgetStatements() { for slot in marks.indices where marks[slot] > 0 { marks[slot] = KeyStatus.written } }
 
     /// The slots of the keys of rows that begin with the table's columns.

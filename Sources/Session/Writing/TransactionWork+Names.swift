@@ -5,8 +5,10 @@ internal import Log
 internal import Reading
 internal import SQL
 
-/// The records that a transaction has written name their fields, and reach the log only after all its changes of the catalog. So
-/// they follow a change that drops a column, or that gives a name to another column.
+// Rewrites a transaction's waiting records when the same transaction changes their table's columns. The records name
+// their fields, and reach the log only after all the transaction's changes of the catalog. So they must follow a change
+// that drops a column, or that gives a name to another column.
+
 extension TransactionWork {
     /// - Parameter before: the catalog without the operations.
     mutating func rewriteFields(for operations: [CatalogOperation], _ before: Catalog) throws(SessionError) {

@@ -2,6 +2,10 @@ internal import Coordination
 internal import Dataflow
 internal import Log
 
+// Lets a transaction's queries see its own changes in two harder cases: it has updated or deleted rows of a table
+// without a key, or it has altered the table. In both, committed rows must be hidden, which is done by adding deletions
+// to the transaction's uncommitted rows.
+
 extension TableSchema {
     /// The table with a key. For a table without one, the partition and the offset serve as the key.
     fileprivate var keyed: TableSchema {
@@ -19,9 +23,8 @@ extension TableSchema {
     }
 }
 
-/// How a transaction sees tables that it has amended or altered.
 extension UncommittedRows {
-    /// Leaves out own rows of a table without a key.
+    /// Removes the transaction's own rows that it has deleted or replaced again, in a table without a key.
     mutating func remove(_ void: OffsetSet, of table: TableSchema) {
         guard let ranges: [Range<Int64>] = void.ranges[0] else { return }
         changes = changes.map { rows in
@@ -30,7 +33,7 @@ extension UncommittedRows {
         }.filter { $0.count > 0 }
     }
 
-    /// Takes the rows that these changes of `table` replace out of its former version.
+    /// Returns the deletions that hide, in the `former` version of `table`, the rows that these changes replace.
     func hiding(in former: TableSchema, from table: TableSchema) throws(SessionError) -> UncommittedRows {
         let keys: [[Column]] = changes.map { rows in table.keyed.primaryKey.map { rows.columns[$0] } }
         guard keys.isEmpty || keys[0].map(\.type) == former.keyed.primaryKey.map({ former.sourceColumns[$0].type })
@@ -44,7 +47,8 @@ extension UncommittedRows {
 }
 
 extension PendingAmendment {
-    /// The transaction's changes of a version of the table, with this one. A new row has the place of the one that it replaces.
+    /// Returns the transaction's changes of a version of the table, including this amendment. A new row gets the
+    /// partition and offset of the row that it replaces.
     func applied(to own: UncommittedRows, of table: TableSchema) throws(SessionError) -> UncommittedRows {
         guard kind != .truncate else { return UncommittedRows(table, changes: own.changes, replacesAll: true) }
         func place(_ partition: Int, _ offsets: [Int64]) -> [Column] {
@@ -70,7 +74,8 @@ extension PendingAmendment {
         return UncommittedRows(table.keyed, changes: changes + own.changes)
     }
 
-    /// The new rows reach the log before the table's new version does. So that version may only have added columns.
+    /// Throws unless the table's new version has only added columns, because the new rows reach the log before that
+    /// version does.
     func requireColumns(in version: TableSchema) throws(SessionError) {
         guard let first: TableSchema = table.schema, version.id != first.id else { return }
         let isKept: Bool = version.columns.starts(with: first.columns) { $0.name == $1.name && $0.type == $1.type }

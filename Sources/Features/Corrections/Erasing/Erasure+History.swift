@@ -5,8 +5,9 @@ internal import Log
 internal import SQL
 internal import Session
 
-/// A former definition may quote a person, such as in a view's condition or in a seed. So the history of changes loses each quoted
-/// text that only the erased rows have.
+// Extends an erasure to the history of definitions. A former definition may quote a person's data, such as in a view's
+// condition or in a seed. So each quoted text that occurs only in the erased rows is removed from the history too.
+
 extension Erasure {
     /// What an erasure has found in definitions.
     struct Quotes {

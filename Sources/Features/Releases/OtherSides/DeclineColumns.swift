@@ -4,9 +4,8 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-/// The statement `ALTER SOURCE name {DECLINE
-/// FOLLOW} COLUMN`. It says which columns of the external table a source must not take, by changing the source's
-/// ``DeclinedColumns`` in place.
+/// The statement `ALTER SOURCE name {DECLINE | FOLLOW} COLUMN`. It says which columns of the external table a source
+/// must not take, by changing the source's ``DeclinedColumns`` in place.
 struct DeclineColumns: CustomStatement {
     static let form: String = "ALTER SOURCE name {DECLINE | FOLLOW} COLUMN column, …"
     private let name: NameSyntax
