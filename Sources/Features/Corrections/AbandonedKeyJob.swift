@@ -3,8 +3,8 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-/// Ends an `ADD PRIMARY KEY` that a release before 0.7.0 has begun, so that its client gets an answer. That job copies the
-/// table to a new topic and leaves the table's own topic as it is, so ending it loses no record.
+/// Ends an `ADD PRIMARY KEY` that a release before 0.7.0 has begun, so that its client gets an answer. That job copies
+/// the table to a new topic and leaves the table's own topic as it is, so ending it loses no record.
 struct AbandonedKeyJob: Workflow {
     static var record: (JobRecord) -> FeatureRecord? { \.feature }
     let sessions: Sessions

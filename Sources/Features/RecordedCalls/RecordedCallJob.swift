@@ -343,7 +343,8 @@ package actor RecordedCallJob {
             status.lastError = failure.message
             guard failure.kind == .passing, own.failures < recording.retries else {
                 guard own.isRenewal else { return (question, outcome) }
-                // An old answer is better than none. After a refusal it serves for another `max_age`, and else until the next round.
+                // An old answer is better than none. After a refusal it serves for another `max_age`, and otherwise
+                // until the next round of renewals.
                 if let kept: Recording.Outcome = former[question] { return (question, kept) }
                 open[question] = nil
                 return nil

@@ -54,8 +54,9 @@ struct BuildProjection {
 
     /// Returns the factor by which an operator's state grows when it gets `scale` times the trial's records.
     ///
-    /// The second half of the trial has added a share of what the first half had. Each further half is taken to add that
-    /// share of the one before. That is exact for keys that are all new, and for those that come by chance from a fixed set.
+    /// The second half of the trial has added a share of what the first half had. Each further half is taken to add
+    /// that share of the one before. That is exact for keys that are all new, and for those that come by chance from a
+    /// fixed set.
     private static func growth(of tried: BuildTrial.Figures, times scale: Double) -> Double {
         guard tried.entries > tried.entriesBefore else { return 1 }
         let share: Double = Double(tried.entries - tried.entriesBefore) / Double(tried.entriesBefore)

@@ -12,7 +12,7 @@ package struct ReleaseDiff: Sendable, Codable {
         package var columns: [String] = []
         package var columnsAdded: [String] = []
         package var columnsDropped: [String] = []
-        /// Such as `total: integer to bigint`.
+        /// The columns whose types differ, each in a form such as `total: integer to bigint`.
         package var columnsRetyped: [String] = []
         /// The columns by which an old and a new row are paired. Empty if there are none.
         package var key: [String] = []
@@ -169,7 +169,7 @@ struct DifferenceTally {
 }
 
 extension Datum {
-    /// Where a finite number or a time lies among the others of its type.
+    /// A finite number or a time as a `Double`, for comparing it with others of its type. It is nil for other values.
     fileprivate var place: Double? {
         switch self {
         case .date(let days): Double(days)

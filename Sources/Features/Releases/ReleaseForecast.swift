@@ -31,7 +31,7 @@ package struct ReleaseForecast: Sendable, Codable {
         package var trial: Trial?
     }
 
-    /// What a new table makes of the newest records of its topic.
+    /// The result of trying a new table on the newest records of its topic.
     package struct Trial: Sendable, Codable {
         package var read: Int64
         package var refused: Int64

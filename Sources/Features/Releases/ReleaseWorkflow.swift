@@ -22,8 +22,8 @@ package import Session
 /// | any of these, outdated | only the version that serves | ``Step/rebuild`` |
 ///
 /// The gate is its expectations and rules. Rivals are releases of the same file or relations. Rows need no care: a new
-/// generation restores or backfills all that the catalog has. After a crash at the switch, queries keep the old versions
-/// until the new ones have their rows again.
+/// generation restores or backfills all that the catalog has. After a crash at the switch, queries keep the old
+/// versions until the new ones have their rows again.
 ///
 /// If a new version cannot be built, the release is discarded, and its record keeps the error.
 package struct ReleaseWorkflow: Workflow {
@@ -38,7 +38,7 @@ package struct ReleaseWorkflow: Workflow {
         case end
     }
 
-    /// What the control log does not say.
+    /// The facts that a step depends on, and that the control log does not hold.
     struct Facts: Sendable {
         /// The present time, in microseconds since 1970.
         var now: Int64
@@ -47,7 +47,8 @@ package struct ReleaseWorkflow: Workflow {
         /// Whether queries already get the serving versions. Until they do, those versions may need the state of the
         /// inactive ones.
         var isInEffect: Bool
-        /// Whether a transaction has switched to new versions that do not run yet. Only the former ones have the rows then.
+        /// Whether a transaction has switched to new versions that do not run yet. Only the former ones have the rows
+        /// then.
         var awaitsNewVersions: Bool = false
     }
 

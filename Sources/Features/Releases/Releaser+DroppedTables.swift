@@ -10,7 +10,8 @@ internal import Session
 // table's. So such a release needs the user's consent.
 
 extension Releaser {
-    /// The effects on the tables that a file adds over the records of dropped ones. `catalog` must have the new versions.
+    /// The effects on the tables that a file adds over the records of dropped ones. `catalog` must have the new
+    /// versions.
     func returningRows(of release: Release, _ catalog: Catalog) async throws(SessionError) -> [ReleaseEffect] {
         var effects: [ReleaseEffect] = []
         for member in release.members where member.change == .added && !release.isOfStatement {

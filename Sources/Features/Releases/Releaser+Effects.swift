@@ -183,7 +183,8 @@ extension Releaser {
         return nil
     }
 
-    /// The statements that give the old versions their rights back. They leave alone what others grant or revoke meanwhile.
+    /// The statements that give the old versions their rights back. They leave alone what others grant or revoke
+    /// meanwhile.
     private static func undoing(_ exchange: ReleaseExchange, from access: Access, to before: Access) -> [String] {
         var back: Access = access
         back.follow(
@@ -207,7 +208,7 @@ extension Releaser {
 private struct Audience {
     /// The columns that these roles may read, or nil for all columns.
     let columns: Set<String>?
-    /// Their names, for a message.
+    /// The names of these roles, for a message.
     let roles: String
 
     /// Groups the readers of each relation into audiences. Those who may read the whole relation come first.

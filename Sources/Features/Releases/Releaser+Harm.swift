@@ -128,7 +128,8 @@ extension Releaser {
         return try await number(of: "SELECT count(*) FROM \(serving) o WHERE \(lacks.joined(separator: " AND "))")
     }
 
-    /// Counts the rows whose records the next version would refuse, and those that would share its key with another row.
+    /// Counts the rows whose records the next version would refuse, and those that would share its key with another
+    /// row.
     private func lostRows(predicting change: TableChange, fromCopies: Bool) async throws(SessionError) -> Int64 {
         // Such a version reads no old record, and ``checkConversions(of:)`` has found that all rows fit.
         guard change.inheritedRows == nil else { return 0 }
@@ -172,7 +173,8 @@ extension Releaser {
 
     // MARK: Values and seeds
 
-    /// A rollback reads the records that were written since the switch with the former types and defaults, which may round them.
+    /// Returns the effects on values that a rollback would change. It reads the records that were written since the
+    /// switch with the former types and defaults, which may round them.
     private func changedValues(of change: TableChange, writtenSince time: Int64) async throws(SessionError)
         -> [ReleaseEffect]
     {

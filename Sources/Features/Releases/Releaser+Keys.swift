@@ -11,7 +11,8 @@ internal import Session
 // next version begins with copies of the present rows, which Releaser+RowCopies.swift makes.
 
 extension Releaser {
-    /// Refuses a change of the key that the present rows do not fit, or that would bring rows back. No consent allows either.
+    /// Refuses a change of the key that the present rows do not fit, or that would bring rows back. No consent allows
+    /// either.
     func checkKey(of change: TableChange) async throws(SessionError) {
         guard change.changesKey else { return }
         let subject: String = "the primary key of \"\(change.name)\" cannot change"
@@ -112,8 +113,8 @@ extension Releaser {
             hint: "Several rows have the same key. Update or delete them first. This finds them: \(query)")
     }
 
-    /// Counts the accepted records that are not rows of the version that serves: deletions, and the rows that they or later
-    /// records have taken away.
+    /// Counts the accepted records that are not rows of the version that serves: deletions, and the rows that they or
+    /// later records have taken away.
     func replacedRecords(of change: TableChange) async throws(SessionError) -> Int64 {
         guard !change.serving.key.isEmpty else { return 0 }
         let trial: TableTrial = try await readRecords(of: change.serving, as: change.servingSchema)
@@ -126,8 +127,8 @@ extension Releaser {
         return max(trial.changes - rows, 0)
     }
 
-    /// Whether an earlier release may have changed the key of a table that had records. Nothing stores the former key itself,
-    /// so nothing says whether that has brought rows back.
+    /// Whether an earlier release may have changed the key of a table that had records. Nothing stores the former key
+    /// itself, so nothing says whether that has brought rows back.
     func hasHadAnotherKey(_ table: Relation) async throws(SessionError) -> Bool {
         guard let schema: TableSchema = table.schema, let topic: ControlState.Topic = await services.topic(of: schema),
             let own: ControlState.Topic.Table = topic.tables.first(where: { $0.schema.id == table.id })
@@ -135,7 +136,8 @@ extension Releaser {
         if schema.amendments?.contains(where: { $0.kind == .rekey }) == true { return false }
         // A version takes the rows of the one before it, unless it has another key or cannot convert them.
         if let last: Inheritance = table.inheritance, last.values == nil { return true }
-        // The ends of a topic with several partitions were noted whenever its tables differed in the names of their keys.
+        // The ends of a topic with several partitions were noted whenever its tables differed in the names of their
+        // keys.
         let isRenamed: Bool = table.key.contains { schema.lineage?.firstNames?[table.columns[$0].name] != nil }
         let isOnlyTable: Bool = await services.tables(of: schema.topic).count == 1
         let hadRecords: Bool = topic.keyChanges.contains { ends in

@@ -10,8 +10,8 @@ internal import Session
 extension Releaser {
     /// Returns the effects with the numbers of rows that each loss takes from each view and from each sink's target.
     ///
-    /// - Parameter planned: the catalog with the new versions, if these are not built. The present rows are then the only bound
-    ///   that is known.
+    /// - Parameter planned: the catalog with the new versions, if these are not built. The present rows are then the
+    ///   only bound that is known.
     func countingLosses(_ effects: [ReleaseEffect], of release: Release, planned: Catalog? = nil)
         async throws(SessionError)
         -> [ReleaseEffect]
@@ -65,8 +65,8 @@ extension Release {
 }
 
 extension Catalog {
-    /// Tells of the accepted losses that no rollback can undo once this release has switched. The log still has their records.
-    /// The other losses are effects: see ``endedUndos(by:)``.
+    /// Returns notes on the accepted losses that no rollback can undo once this release has switched. The log still has
+    /// their records. The other losses are effects: see ``endedUndos(by:)``.
     func undoNotes(of release: Release) -> [String] {
         guard !release.keepsRivals else { return [] }
         return rivals(of: release).filter { $0.state == .switched && $0.keep > 0 }.compactMap { other in
@@ -97,7 +97,8 @@ extension String {
 
 /// Counts the rows that the next switch or rollback of a release takes from its relations.
 ///
-/// It reads with the node's rights, so that no policy hides a row. It tells the client only of relations that the client may read.
+/// It reads with the node's rights, so that no policy hides a row. It tells the client only of relations that the
+/// client may read.
 private struct LossCounter {
     private enum Count {
         case exact(gone: Int64, changed: Int64, of: Int64)
@@ -168,8 +169,8 @@ private struct LossCounter {
         return nil
     }
 
-    /// The materialized views and sinks of the release that read a relation. Without `throughViews`, only the sinks that have
-    /// no materialized view in between, because each such view has an effect of its own.
+    /// The materialized views and sinks of the release that read a relation. Without `throughViews`, only the sinks
+    /// that have no materialized view in between, because each such view has an effect of its own.
     private func readers(of input: Relation, throughViews: Bool) -> [Release.Member] {
         var open: [RelationID] = [input.id]
         var found: Set<RelationID> = []
@@ -256,7 +257,8 @@ private struct LossCounter {
         }
     }
 
-    /// Whether a query of a relation would be answered at once. A rollback must not wait for the view whose failure it undoes.
+    /// Whether a query of a relation would be answered at once. A rollback must not wait for the view whose failure it
+    /// undoes.
     private func hasRows(_ relation: Relation) async -> Bool {
         for case let input? in relation.isInlined ? relation.dependencies.map({ catalog[$0] }) : [] {
             guard await hasRows(input) else { return false }

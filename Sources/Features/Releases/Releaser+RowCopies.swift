@@ -25,8 +25,8 @@ extension Releaser {
         return found
     }
 
-    /// Copies the rows of the tables whose next versions would not get them from the records. Their writers wait meanwhile.
-    /// Returns the draft that begins with these copies, or nil if none are needed.
+    /// Copies the rows of the tables whose next versions would not get them from the records. Their writers wait
+    /// meanwhile. Returns the draft that begins with these copies, or nil if none are needed.
     func startingFromRows(_ draft: ReleaseDraft, plannedAs plan: ReleasePlan) async throws(SessionError)
         -> ReleaseDraft?
     {
@@ -48,7 +48,7 @@ extension Releaser {
         var copies: [RelationID: Amendment] = [:]
         for change in await keyChanges(among: changes) {
             guard try await mayHaveOtherRows(change) else { continue }
-            // Its views are compiled already, and cannot learn where the copies are.
+            // The transaction's views are compiled already, and cannot learn where the copies are.
             if let view: Relation = operations.deployments.map(\.relation).first(where: {
                 !$0.startOffsets(in: change.servingSchema).isEmpty
             }) {
@@ -101,8 +101,8 @@ extension Releaser {
         }
     }
 
-    /// Copies the rows again if the versions of a release differ only because they have other keys. `compare` then runs while the
-    /// writers of those tables wait, so that a diff and a gate judge only the release's logic.
+    /// Copies the rows again if the versions of a release differ only because they have other keys. `compare` then runs
+    /// while the writers of those tables wait, so that a diff and a gate judge only the release's logic.
     func withPresentKeyCopies<Value>(of number: Int, _ compare: () async throws(SessionError) -> Value)
         async throws(SessionError) -> Value
     {
@@ -135,7 +135,8 @@ extension Releaser {
         return try await replacedRecords(of: change) > 0
     }
 
-    /// Whether the two versions differ now: in their rows, in the number of their dead letters, or in what they know of a row's past.
+    /// Whether the two versions differ now: in their rows, in the number of their dead letters, or in what they know of
+    /// a row's past.
     private func haveOtherRows(_ change: TableChange) async throws(SessionError) -> Bool {
         let serving: Relation = change.serving
         let next: Relation = change.next
@@ -172,7 +173,8 @@ extension Releaser {
         ) > 0
     }
 
-    /// Whether the next version begins with copies of the rows, and the topic has got no other record since these were read.
+    /// Whether the next version begins with copies of the rows, and the topic has got no other record since these were
+    /// read.
     private func hasOnlyCopies(_ change: TableChange) async throws(SessionError) -> Bool {
         guard let copies: Amendment = change.nextSchema.amendments?.last, copies.kind == .rekey,
             change.nextSchema.amendments?.dropLast().elementsEqual(change.servingSchema.amendments ?? []) == true
@@ -185,8 +187,9 @@ extension Releaser {
         return counts.serving == counts.next
     }
 
-    /// Whether an UPDATE has changed the key of a row since either version began with copies. Its record names the former key by a
-    /// hash, which only the key that serves can match. Without new copies, an erasure could not find the row's earlier versions.
+    /// Whether an UPDATE has changed the key of a row since either version began with copies. Its record names the
+    /// former key by a hash, which only the key that serves can match. Without new copies, an erasure could not find
+    /// the row's earlier versions.
     private func hasUpdatedKeys(_ change: TableChange) async throws(SessionError) -> Bool {
         let table: TableSchema = change.servingSchema
         let starts: [Int: Int64] = table.truncatedBelow.merging(change.nextSchema.truncatedBelow, uniquingKeysWith: max)

@@ -13,7 +13,7 @@ package struct ReleaseLine: Sendable, Codable {
     /// `building`, or ``JobRecord/state``.
     package var state: String
     package var source: String
-    /// Such as `changed revenue`.
+    /// The release's changes, each in a form such as `changed revenue`.
     package var changes: [String]
     package var stagedBy: String
     package var stagedAt: Int64
@@ -56,9 +56,9 @@ package struct ReleaseOutcome: Sendable, Codable {
     package var code: String?
     package var release: ReleaseLine?
     package var notes: [String] = []
-    /// What the gate has found, if it was asked.
+    /// The comparison of the versions and the gate's verdict, if the gate was checked.
     package var diff: ReleaseDiff?
-    /// What the step has done, or what a switch would do.
+    /// The effects that the step has had, or that a switch would have.
     package var effects: [ReleaseEffect]?
 
     package var isBlocked: Bool { result == Release.State.blocked.rawValue }

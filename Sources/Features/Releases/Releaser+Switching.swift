@@ -11,7 +11,8 @@ internal import Session
 extension Releaser {
     /// Lets the inactive version serve, once it has its rows. The rules of the release's gate are not checked here.
     ///
-    /// - Parameter counted: the ends of its tables before the caller counted their lost rows. nil if it has not counted them.
+    /// - Parameter counted: the ends of its tables before the caller counted their lost rows. nil if it has not counted
+    ///   them.
     func exchange(_ number: Int, toNew: Bool, note: String? = nil, counted: Frontier? = nil) async throws(SessionError)
         -> Release
     {
@@ -79,7 +80,7 @@ extension Releaser {
         return step
     }
 
-    /// What the next switch or rollback of a release would do.
+    /// Returns the effects of the release's next switch or rollback.
     func effects(of release: Release) async throws(SessionError) -> [ReleaseEffect] {
         let catalog: Catalog = await backend.catalog().0
         let own: Release = catalog.releases[release.number] ?? release

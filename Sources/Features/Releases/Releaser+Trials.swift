@@ -88,8 +88,9 @@ extension Releaser {
         return leaving.contains { catalog.entry($0)?.kind == .materializedView }
     }
 
-    /// The relations of the change that can be inactive now, under other names. A new table has no rows before the commit, so it and
-    /// its readers are left out. So are sinks, and the views for which COMMIT does not wait.
+    /// Returns the relations of the change that can be built now, as inactive versions under other names. A new table
+    /// has no rows before the commit, so it and its readers are left out. So are sinks, and the views for which COMMIT
+    /// does not wait.
     private static func versions(toTry operations: [CatalogOperation], _ catalog: Catalog, release: Int) -> [Deployment]
     {
         var known: Catalog = catalog

@@ -63,7 +63,8 @@ extension Releaser {
 
     /// Refuses the next switch or rollback of a release if it would lose rows without consent.
     ///
-    /// - Parameter isUrgent: whether writers are waiting. The refusal then does not count the rows of views and targets.
+    /// - Parameter isUrgent: whether writers are waiting. The refusal then does not count the rows of views and
+    ///   targets.
     func checkRows(of release: Release, isUrgent: Bool = false) async throws(SessionError) {
         // An amendment or a replay changes no definition.
         guard !release.isOfStatement || !release.onlyRebuilds else { return }
@@ -72,7 +73,7 @@ extension Releaser {
         try consent(to: release, isRollback: release.state == .switched).check(effects)
     }
 
-    /// Where the topics end whose writers must wait for the next switch or rollback of a release.
+    /// Returns the ends of the topics whose writers must wait for the next switch or rollback of a release.
     func ends(of release: Release) async throws(SessionError) -> Frontier {
         try await ends(of: written(TableChange.all(of: release, in: await backend.catalog().0)))
     }
@@ -141,8 +142,8 @@ extension Releaser {
 
     /// Runs `change`, which returns only when all that follows it is built. The writers need not wait for that.
     ///
-    /// - Parameter awaitsNames: whether they wait until queries get the next versions. While the driver holds the input of a
-    ///   table, it would show only a part of a transaction that writes to this table and to another.
+    /// - Parameter awaitsNames: whether they wait until queries get the next versions. While the driver holds the input
+    ///   of a table, it would show only a part of a transaction that writes to this table and to another.
     private func releasingWriters(
         of changes: [TableChange], in session: SQLSession, after version: Int64, awaitsNames: Bool,
         _ change: () async throws(SessionError) -> Void

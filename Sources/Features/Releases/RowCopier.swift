@@ -9,14 +9,14 @@ internal import Synchronization
 
 /// Appends a table's rows and open dead letters to its topic, for a version with another primary key.
 ///
-/// The copies have the columns of the version that serves, so the next version converts them like its other records. They stand
-/// for the records below the frontier at which the rows were read. Clients wait meanwhile, but a producer that writes straight
-/// to the log in Kafka does not. Its records lie between the copies then, and must win over them.
+/// The copies have the columns of the version that serves, so the next version converts them like its other records.
+/// They stand for the records below the frontier at which the rows were read. Clients wait meanwhile, but a producer
+/// that writes straight to the log in Kafka does not. Its records lie between the copies then, and must win over them.
 struct RowCopier {
     /// How many bytes of copies are appended at once.
     private static let appendBytes: Int = 4 << 20
 
-    /// Where a record is.
+    /// A record's position in the table's topic.
     private struct Location: Hashable {
         let partition: Int
         let offset: Int64
@@ -50,8 +50,8 @@ struct RowCopier {
 
     /// Returns the amendment that makes the copies the table's only records.
     ///
-    /// - Parameter starts: the offsets from which views count a record as later. The rows are copied in the order of these
-    ///   points, so that each point has a counterpart among the copies.
+    /// - Parameter starts: the offsets from which views count a record as later. The rows are copied in the order of
+    ///   these points, so that each point has a counterpart among the copies.
     mutating func run(keeping starts: Set<[Int64]>) async throws(SessionError) -> Amendment {
         let columns: [String] = ["_partition", "_offset"] + table.columns.map { SQLText.typed($0.name) }
         let (batches, frontier) = try await read(columns, from: SQLText.typed(change.serving))

@@ -64,7 +64,8 @@ struct TableChange {
         }
     }
 
-    /// How the next version converts the present rows, if a retention has deleted the records that it would otherwise read.
+    /// How the next version converts the present rows, if a retention has deleted the records that it would otherwise
+    /// read.
     var inheritedRows: Inheritance.Rows? { serving.cut == nil ? nil : next.inheritance?.rows }
 
     /// The columns of the next version's key, by their names in the version that serves. nil stands for a new column.
@@ -80,8 +81,8 @@ struct TableChange {
             || servingSchema.eventTime != nextSchema.eventTime || servingSchema.options != nextSchema.options
     }
 
-    /// Whether the table gets a primary key, loses it, or gets one of other columns. A transaction may also drop the key and
-    /// add it again, which leaves the next version without the rows of deleted records.
+    /// Whether the table gets a primary key, loses it, or gets one of other columns. A transaction may also drop the
+    /// key and add it again, which leaves the next version without the rows of deleted records.
     var changesKey: Bool {
         nextKey != serving.key.map { serving.columns[$0].name }
             || serving.cut != nil && next.cut == nil && next.inheritance?.from == serving.id
@@ -99,7 +100,8 @@ struct TableChange {
             && servingSchema.eventTime == nextSchema.eventTime
     }
 
-    /// The columns of the version that serves from which the next version's key comes. nil if that key has a new column.
+    /// The columns of the version that serves from which the next version's key comes. nil if that key has a new
+    /// column.
     var nextKeyColumns: [Int]? {
         let columns: [Int] = nextKey.compactMap { name in serving.columns.firstIndex { $0.name == name } }
         return columns.count == next.key.count ? columns : nil

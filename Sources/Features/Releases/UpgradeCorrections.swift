@@ -13,7 +13,7 @@ internal import Session
 struct UpgradeCorrections: Job {
     private let releaser: Releaser
 
-    /// So many reviews go into one change of the catalog.
+    /// The most reviews that go into one change of the catalog.
     private static let reviewsMax: Int = 1_000
 
     init(_ sessions: Sessions) { releaser = Releaser(sessions, for: .node) }
@@ -37,7 +37,8 @@ struct UpgradeCorrections: Job {
         }
         let due: [OutdatedRelation] = outdated.filter { $0.relation.review?.obstacle == nil }
         guard let next: OutdatedRelation = due.first(where: \.isStale) ?? due.first else {
-            // A dormant fault wakes with the first row that fails. Looking for such rows takes a tenth of the time at most.
+            // A dormant fault wakes with the first row that fails. Looking for such rows takes a tenth of the time at
+            // most.
             let pause: Duration = max(.seconds(1), (.now - began) * 9)
             return outdated.isEmpty ? .on(.catalog) : .on(.catalog, within: pause)
         }
@@ -52,7 +53,7 @@ struct UpgradeCorrections: Job {
         return .now
     }
 
-    /// What has to be noted about a relation before it is computed again. nil if its review is up to date.
+    /// Returns the review to store for a relation before it is computed again, or nil if its review is up to date.
     private func newReview(of outdated: OutdatedRelation, _ catalog: Catalog) async throws -> FaultReview? {
         let old: FaultReview? = outdated.relation.review
         if old == nil, await releaser.isRight(outdated, catalog) { return .passed }
@@ -106,7 +107,8 @@ extension Releaser {
         }
     }
 
-    /// Refuses a correction that loses history, or else makes it a release that accepts the loss and can be rolled back.
+    /// Refuses a correction that loses history, or else makes it a release that accepts the loss and can be rolled
+    /// back.
     private func settleLostHistory(of draft: inout ReleaseDraft, isAccepted: Bool) async throws(SessionError) {
         draft.acceptsLoss = isAccepted
         let plan: ReleasePlan = try await compile(draft, await backend.catalog().0)

@@ -245,7 +245,8 @@ extension SigningKey {
 }
 
 extension OptionSyntax {
-    /// Where a secret is. The message must not show a secret that stands here by mistake.
+    /// Returns the option's value, which must say where a secret is. The error must not show a secret that stands here
+    /// by mistake.
     fileprivate func placeOfSecret() throws(Failure) -> String {
         guard let allowed: String = OptionType.secret.refusal(of: value) else { return value }
         throw Failure(.invalidParameterValue, "option \"\(name)\" must be \(allowed)", at: location)

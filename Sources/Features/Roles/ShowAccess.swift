@@ -121,7 +121,8 @@ extension Policy {
         }
     }
 
-    /// Pairs of a role and a right: what the client's roles have, and who has what on the client's relations and schemas.
+    /// Pairs of a role and a right: what the client's roles have, and who has what on the client's relations and
+    /// schemas.
     package func grants(shownTo rights: Rights?) -> [[String]] {
         let catalog = Catalog(self.catalog).limited(to: rights)
         let own: Set<String> = Set(roles(shownTo: rights).map(\.name))

@@ -37,7 +37,7 @@ struct Erase: RowStatement {
             plan.graph.nodes.count(where: { if case .scan = $0.kind { true } else { false } }) <= 1
         else { throw .unsupported("ERASE with a sub-query or with EXPLAIN", at: nil, hint: "Name the values.") }
         let search: RecordSearch = RecordSearch(table: schema, plan: plan.at(clock: WallClock.microseconds))
-        // It deletes the snapshots of all relations.
+        // An erasure needs an administrator, because it deletes the snapshots of all relations.
         var action: Action = Action(name: "ERASE", needs: [.right(.admin), .own(table.id)], isReadOnly: !isConfirmed) {
             context in
             let erasure: Erasure = Erasure(table: table, search: search, acceptsLoss: acceptsLoss, context: context)

@@ -150,7 +150,8 @@ struct Eraser: Sendable {
         guard let interval: Duration = sinks.map({ services.connectors.interval(of: $0) }).max() else { return [] }
         var open: [String] = sinks.map { catalog.name(of: $0.relation) }
         let epoch: Epoch = await services.status(isBrief: false).committedEpoch
-        // A busy sink always has a backlog. It has written the deletions with this batch, and forgets them with the next.
+        // A busy sink always has a backlog. It has written the deletions with this batch, and forgets them with the
+        // next.
         var reached: [String: Epoch] = [:]
         for limit in [Self.waitLimit, interval] {
             await services.statusWatch().wait(atMost: limit) {

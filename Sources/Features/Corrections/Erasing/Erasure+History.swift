@@ -78,8 +78,8 @@ extension Erasure {
     }
 }
 
-/// SQL, cut at its single quotes. The parts between two quoted texts count as quoted too, so that an apostrophe in a comment
-/// hides nothing.
+/// SQL, cut at its single quotes. The parts between two quoted texts count as quoted too, so that an apostrophe in a
+/// comment hides nothing.
 private struct QuotingText {
     /// Stands for a quote that is written twice. No definition has this character.
     private static let innerQuote: String = "\0"

@@ -38,7 +38,8 @@ struct Erasure: Sendable {
         await services.catalog().0.references(to: [], of: table).compactMap(\.key.child.table.schema)
     }
 
-    /// An erasure takes no action of a foreign key. A cascade would only delete the referring rows, and keep their records.
+    /// An erasure takes no action of a foreign key. A cascade would only delete the referring rows, and keep their
+    /// records.
     private func refuseOrphans() async throws {
         let children: [TableSchema] = await referringTables()
         guard !children.isEmpty else { return }
@@ -185,8 +186,8 @@ struct Erasure: Sendable {
         return nil
     }
 
-    /// An erasure drops the staged and the previous versions that have read its records. This waits until they have their rows
-    /// again, so that the client's next statement finds them.
+    /// An erasure drops the staged and the previous versions that have read its records. This waits until they have
+    /// their rows again, so that the client's next statement finds them.
     private func awaitOtherVersions(droppedSince before: Catalog) async throws(SessionError) {
         let watch: EventWatch = services.watch(of: .catalog)
         func isBeingBuilt(_ id: RelationID) async -> Bool {

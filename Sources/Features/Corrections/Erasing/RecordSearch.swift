@@ -107,8 +107,8 @@ struct RecordSearch: Sendable {
         return keys
     }
 
-    /// Adds the versions that rows have had in an earlier period: those of the rows whose copies go, and of the rows that were
-    /// found in that period. Without a key, the record of a copy is known by its values.
+    /// Adds the versions that rows have had in an earlier period: those of the rows whose copies go, and of the rows
+    /// that were found in that period. Without a key, the record of a copy is known by its values.
     private func addVersions(
         underFormerKey period: KeyPeriod, to found: inout Found, _ services: CorrectionServices
     ) async throws {
@@ -121,7 +121,7 @@ struct RecordSearch: Sendable {
         try await scan(period.withCopies, reading: Set(former.primaryKey), services) { batch, partition, _ in
             for row in 0..<batch.rows.count {
                 let offset: Int64 = Self.number(batch.rows, column, row)
-                // Only this key makes sense of a tombstone.
+                // A tombstone can be decoded only under the key of its own period.
                 if batch.rows.weight(at: row) < 0 { found.undecided[partition]?.remove(offset) }
                 guard going.contains(offset, in: partition) else { continue }
                 if period.copies.contains(offset, in: partition) {
@@ -149,7 +149,7 @@ struct RecordSearch: Sendable {
     ) async throws {
         let table: TableSchema = period.table
         let (matched, column): (OffsetSet, Int) = (found.all, table.columns.count + 1)
-        // By the hash of a key, the append time at which a row has left it.
+        // `left` maps the hash of a former key to the append time at which a found row has left that key.
         var (keys, left, followed): (Set<[UInt8]>, [UInt64: Int64], [UInt64: Int64]) = (keys, [:], [:])
         while !keys.isEmpty || !left.isEmpty {
             var versions: [[UInt8]: [Version]] = [:]
@@ -445,7 +445,8 @@ extension Datum {
 }
 
 extension RowService {
-    /// A restored log reads its original's files. If that has erased records since, the restored views still have their rows.
+    /// Returns the records that are erased in the archive, although this table does not know it. A restored log reads
+    /// its original's files. If the original has erased records since, the restored views still have their rows.
     func erasedElsewhere(_ table: TableSchema) async throws -> [Int: [Int64]] {
         guard table.isArchived else { return [:] }
         let known: OffsetSet = table.erased

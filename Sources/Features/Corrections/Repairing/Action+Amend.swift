@@ -42,8 +42,8 @@ extension Action.Context {
         return AmendedTable(table: table, all: all, changed: last, source: source)
     }
 
-    /// The release that makes the amendments, and what to tell the client. With `narrows`, views build only the keys that
-    /// can differ.
+    /// Returns the draft of the release that makes the amendments, and the notice for the client. With `narrows`, views
+    /// rebuild only the keys that can differ.
     func draft(of tables: [AmendedTable], _ catalog: Catalog, narrows: Bool, acceptsLoss: Bool)
         async throws(SessionError) -> (ReleaseDraft, String)
     {
@@ -110,7 +110,8 @@ extension Action.Context {
         guard changed.kind != .truncate, changed.kind != .erase, table.cut == nil, !views.isEmpty,
             offsets.count <= Self.narrowedMax
         else { return nil }
-        // Nothing says to which key a view's dead letter belongs, or a row that waits.
+        // Nothing says to which key a view's dead letter or a waiting row belongs, so such views are rebuilt
+        // completely.
         guard catalog.recordedFunctions(over: table.schema?.topic ?? "").isEmpty, table.recorded == nil else {
             return nil
         }

@@ -21,7 +21,7 @@ package struct AlertRun {
     /// Microseconds for which a resolved row stays.
     private static let keptTime: Int64 = 86_400_000_000
 
-    /// What the query has found. Labels and annotations are expressions of SQL.
+    /// A problem that the alert's query has found. Labels and annotations are SQL expressions.
     private struct Finding {
         let labels: String
         let annotations: String

@@ -11,8 +11,9 @@ extension Sessions {
     /// How long to wait for the sinks. The limit allows for a sink of files, which writes every ten seconds.
     private static let sinkTimeout: Duration = .seconds(15)
 
-    /// The effects on the sinks that a change drops while their alert stays and fires. Their targets would never learn that the
-    /// firings are resolved. They cannot be resolved now either, because the trouble goes on and other sinks may tell of it.
+    /// Returns an effect for each sink that a change drops while its alert stays and fires. The sink's target would
+    /// never learn that the firings are resolved. They cannot be resolved now either, because the problem goes on and
+    /// other sinks may report it.
     func abandonedFirings(of operations: [CatalogOperation], _ catalog: Catalog) async throws(SessionError)
         -> [ReleaseEffect]
     {
@@ -31,8 +32,8 @@ extension Sessions {
         return effects
     }
 
-    /// Resolves the firings of the alerts that a change drops, and gives their sinks some time to tell that. A sink that goes
-    /// without its alert gets that time too, because firings may have been resolved a moment ago.
+    /// Resolves the firings of the alerts that a change drops, and gives their sinks some time to tell that. A sink
+    /// that goes without its alert gets that time too, because firings may have been resolved a moment ago.
     ///
     /// It never fails, because an alert must be able to go while its sinks or the log are in trouble.
     func endAlerts(of operations: [CatalogOperation], _ catalog: Catalog) async {

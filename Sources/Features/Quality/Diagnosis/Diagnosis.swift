@@ -158,7 +158,7 @@ package struct Diagnosis {
             advice: "\(advice) \(cheaper)")
     }
 
-    /// What would spread an operator's work further.
+    /// Returns the advice on how to spread an operator's work over more workers.
     private func remedy(for id: OperatorID) -> (Cause.Help, String) {
         if case .key = measures.skew?.reason {
             return (.nothing, "More nodes do not help while one key has most rows. Spread it.")

@@ -8,7 +8,7 @@ internal import Session
 // afterwards. The buffers are those of upstream systems, the sinks' backlogs, the views' memory and the log's disk.
 
 extension Outage {
-    /// What a backlog needs for each row, besides its values.
+    /// The bytes that a backlog needs for each row, besides its values.
     private static let rowOverhead: Double = 36
 
     /// Describes a buffer that overflows `after` seconds. `after` is nil if unknown, and infinite if it never
@@ -20,7 +20,7 @@ extension Outage {
             detail: detail)
     }
 
-    /// What other systems keep for the sources.
+    /// The forecast for the buffers in which the external systems keep the sources' records.
     var outside: [Effect] {
         upstreamRetentions.map { table, upstreamRetention in
             let (flow, behind): (Measures.Flow, SourceLag?) = (

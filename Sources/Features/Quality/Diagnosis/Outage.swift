@@ -32,9 +32,9 @@ struct Outage {
     let stopped: [Relation]
     /// Whether no epoch is committed.
     let isWhole: Bool
-    /// What the other side keeps for each source. Tables that share one have a single entry.
+    /// How much each source's external system retains. Tables that share a source have a single entry.
     var upstreamRetentions: [(table: Relation, upstreamRetention: UpstreamRetention)] = []
-    /// For a node: how long it takes until the others have noticed it and loaded its state. nil if nobody knows.
+    /// For a node's outage, the time until the other nodes have noticed it and loaded its state, or nil if unknown.
     var takeOver: Double?
     /// The age of the newest snapshot. nil if there is none.
     var snapshotAge: Double?
@@ -115,7 +115,8 @@ struct Outage {
         var isTouched: Bool { if case .untouched = self { false } else { true } }
     }
 
-    /// Follows the outage through the operators and alerts. No edge leads to an alert, so each in a chain takes a round.
+    /// The outage's impact on each operator. No edge of the graph leads to an alert, so each alert in a chain of alerts
+    /// needs another pass.
     var motions: [OperatorID: Impact] {
         let all: [Relation] = survey.catalog.relations(with: .alert)
         var alerts: [RelationID: Impact] = [:]
@@ -326,7 +327,7 @@ struct Outage {
             effect.detail = "No records come now. It breaks \(Figure.time(promise)) after the next one."
             return effect
         }
-        // What is on its way at that moment does not count, since it differs from moment to moment.
+        // A lag of up to a second is ignored, because it differs from moment to moment.
         let after: Double = Double(max(0, promise - (behind > 1_000_000 ? behind : 0))) / 1e6
         (effect.outcome, effect.after) = (after <= length ? "breaks" : "holds", after)
         effect.detail = "Its freshness target is \(Figure.time(promise))."

@@ -7,7 +7,7 @@ package import Session
 // Reads the history of definitions, which records who created, changed, renamed or dropped each object, with its SQL
 // before and after. `SHOW CHANGES` and `dataprism.changes` show that history, limited to what the client may see.
 
-/// What one change has done to one object.
+/// One line of the history: what one change has done to one object.
 package struct HistoryLine: Sendable {
     /// The record of the change, without its definitions.
     let record: HistoryRecord
@@ -51,7 +51,8 @@ package struct HistoryLine: Sendable {
 /// Reads the history of definitions, as far as one client may see it.
 ///
 /// Whoever may see a relation's definition now may see all its former ones, under whichever name. Those of a dropped
-/// relation are for its last owner. So the reader goes from the newest change to the oldest, and follows each name back.
+/// relation are for its last owner. So the reader goes from the newest change to the oldest, and follows each name
+/// back.
 package struct History: Sendable {
     /// The most lines that one reading gives.
     package static let linesMax: Int = 100_000
@@ -110,7 +111,8 @@ package struct History: Sendable {
         return names
     }
 
-    /// Gives the lines of each change to `take`, until that returns false. Returns the dispositions by the names before the last change.
+    /// Gives the lines of each change to `take`, until that returns false. Returns the dispositions by the names before
+    /// the last change.
     private func read(backTo first: Int64, _ take: ([HistoryLine]) -> Bool) async throws(CoordinationError) -> [Name:
         Disposition]
     {
@@ -170,7 +172,7 @@ package struct History: Sendable {
     }
 
     private func disposition(ofPresent name: Name, _ catalog: CatalogState) -> Disposition {
-        // nil if the object is gone.
+        // The result is nil if the object no longer exists.
         let isVisible: Bool? =
             switch name.subject {
             case .relation, .policies: catalog[named: name.text].map { allows(.steer($0.id), catalog) }

@@ -133,9 +133,10 @@ extension Releaser {
         return result
     }
 
-    /// The ids of the effects that the definitions themselves ask for. A source without named columns follows a widening, which
-    /// keeps all values. A sink that a single statement has created follows columns unless its option `follow_columns` says
-    /// otherwise. What a sink of a pipeline file writes changes only with consent, as it does in a release of that file.
+    /// The ids of the effects that the definitions themselves ask for. A source without named columns follows a
+    /// widening, which keeps all values. A sink that a single statement has created follows columns unless its option
+    /// `follow_columns` says otherwise. What a sink of a pipeline file writes changes only with consent, as it does in
+    /// a release of that file.
     private static func effects(
         askedForBy plan: ReleasePlan, _ changes: [SchemaChange], of table: Relation, _ catalog: Catalog
     ) -> [String] {

@@ -102,7 +102,7 @@ extension Releaser {
             let text: String =
                 "source \"\(new.name)\" cannot be read: \(reason)"
                 + (isMirrored ? ". To drop it, name its table after EXCEPT" : "")
-            // One table does not hold up a mirror.
+            // One unreadable table does not hold up a `CREATE SOURCES`, unless a view reads it.
             if isMirrored, views.isEmpty {
                 notes.append(text)
             } else {

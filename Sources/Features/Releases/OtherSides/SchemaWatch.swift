@@ -12,7 +12,7 @@ struct SchemaWatch: Job {
     private let releaser: Releaser
     /// The last inspection of each source, by topic.
     private var looks: [String: Inspection] = [:]
-    /// What the registries have had, by topic, and when they are asked again.
+    /// The schema changes that the registries last reported, by topic, and when the registries are asked again.
     private var registered: [String: [SchemaChange]] = [:]
     private var registriesDue: ContinuousClock.Instant = .now
 

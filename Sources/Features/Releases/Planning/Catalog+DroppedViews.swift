@@ -17,8 +17,8 @@ extension Catalog {
     /// Rewrites the change of a transaction that drops materialized views and creates others, so that the dropped views
     /// become the previous versions of a release. Other changes are returned as they are.
     ///
-    /// The tables that it drops under those views are kept with them. If it also alters tables under them, the views read the
-    /// previous versions of these, so all releases of the transaction become one.
+    /// The tables that it drops under those views are kept with them. If it also alters tables under them, the views
+    /// read the previous versions of these, so all releases of the transaction become one.
     package func keepingDroppedViews(of operations: [CatalogOperation], by act: Release.Act) -> [CatalogOperation] {
         let dropped: [Relation] = relations(among: Set(operations.dropped)).filter { $0.inactive == nil }
         guard dropped.contains(where: { $0.kind == .materializedView && $0.isOnlyDefinition }) else {
@@ -140,7 +140,7 @@ extension Release {
         keep = releases.map(\.keep).max() ?? keep
     }
 
-    /// What is left of a release whose versions another one keeps.
+    /// Returns the record that remains of this release when release `number` keeps its versions.
     fileprivate func joined(to number: Int) -> Release {
         var record: Release = self
         record.isKept = false

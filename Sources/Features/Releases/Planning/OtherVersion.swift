@@ -28,7 +28,7 @@ package struct OtherVersion: Sendable {
         draft.role = release.state == .switched ? .previous : .staged
         for (_, version, relation, serving) in members {
             var statement: ReleaseDraft.Statement = ReleaseDraft.Statement(version.statement, replaces: serving)
-            // With a position, they are compiled in this order.
+            // Statements that have a position are compiled in their given order.
             statement.position = 1
             statement.starts = relation.starts ?? []
             statement.style = relation.definitionStyle(in: catalog)

@@ -126,7 +126,7 @@ struct ReleaseChanges {
         var fresh: Catalog = catalog
         fresh.remove(Set(DropBinder.withDependents(written.compactMap(\.old?.id), catalog)))
         for place in 0...last {
-            // Its errors are reported when it is compiled.
+            // A statement's errors are reported later, when it is compiled.
             guard
                 case .success(.create(let new, _)) = Result(catching: {
                     try written[place].statement.bind(fresh, connectors)
@@ -412,7 +412,8 @@ extension Relation {
 }
 
 extension Catalog {
-    /// The relations of a file with these names, and those that have joined its `CREATE SOURCES` and `CREATE SINKS` since.
+    /// The relations of a file with these names, and those that have joined its `CREATE SOURCES` and `CREATE SINKS`
+    /// since.
     package func relations(of names: [String]) -> [Relation] {
         func family(_ relation: Relation) -> String? {
             if case .sink(let sink)? = state.node(relation.node)?.kind { return sink.options["family"] }

@@ -35,8 +35,8 @@ extension Release {
 extension ReleaseExchange {
     private var toNew: Bool { release.state == .switched }
 
-    /// Whether this is the first release of a pipeline, and its relations read nothing that was there before. What it sends or
-    /// grants of these relations is then only what its own text says.
+    /// Whether this is the first release of a pipeline, and its relations read nothing that was there before. What it
+    /// sends or grants of these relations is then only what its own text says.
     package var beginsPipeline: Bool {
         release.formerFile == nil
             && release.members.allSatisfy { member in
@@ -107,8 +107,8 @@ extension ReleaseExchange {
             .map { "\"\($0.name)\"" }.joined(separator: ", ")
     }
 
-    /// How the new version of a view shows more than the old one, through a change of its own or of what it reads. nil if
-    /// it does not. Call it on a compiler's thread.
+    /// How the new version of a view shows more than the old one, through a change of its own or of what it reads. nil
+    /// if it does not. Call it on a compiler's thread.
     ///
     /// - Parameter columns: those that the readers in question may select. nil for all.
     package func widening(of view: RelationID, in columns: Set<String>?) -> Widening? {
@@ -262,7 +262,7 @@ extension Relation {
 }
 
 extension Catalog {
-    /// All that a relation reads, directly or not.
+    /// Returns all relations that a relation reads, directly or indirectly.
     fileprivate func below(_ relation: Relation) -> [Relation] {
         var seen: Set<RelationID> = []
         var open: [RelationID] = relation.dependencies
@@ -272,7 +272,8 @@ extension Catalog {
         return relations(among: seen)
     }
 
-    /// Where a sink writes. nil for other relations. An address may hold a secret, so only its host is shown.
+    /// Describes a sink's target, or returns nil for other relations. An address may hold a secret, so only its host is
+    /// shown.
     fileprivate func target(of relation: Relation) -> String? {
         guard case .sink(let sink)? = state.node(relation.node)?.kind, sink.connector != "blackhole" else { return nil }
         let host: Substring? = sink.options["url"]?.split(separator: "/").dropFirst().first?.prefix { $0 != "?" }.split(

@@ -130,7 +130,7 @@ package struct ReleaseExchange: Sendable {
         }
         guard !readers.isEmpty else { return }
         let ids: [RelationID] = DropBinder.withDependents(readers, catalog)
-        // What somebody has built on a copy is not part of it, and stops the release.
+        // A relation that somebody has built on a copy is not part of that copy, and stops the release.
         guard ids.allSatisfy({ catalog.standsBy($0) || names.contains(catalog.name(of: $0)) }) else { return }
         droppedCopies = catalog.names(of: ids.filter { !catalog.standsBy($0) })
         add([.drop(ids)])
@@ -184,7 +184,7 @@ package struct ReleaseExchange: Sendable {
         for text in release.additions where ReleaseDraft.Statement(text).createsIndex {
             let made: [CatalogOperation]
             do { made = try catalog.operations(of: ReleaseDraft.Statement(text), connectors) } catch {
-                // Its relation or its column is gone, and so is the index.
+                // The index's relation or column is gone, and so is the index.
                 continue
             }
             for case .index(let id, _, let index?) in made {
@@ -220,7 +220,8 @@ package struct ReleaseExchange: Sendable {
         }
     }
 
-    /// Takes out the versions that the same transaction has made. They never run, so their successors follow their predecessors.
+    /// Takes out the leaving versions that the same transaction has made, and returns their ids. They never run, so
+    /// their successors take over directly from their predecessors.
     private mutating func passOver(_ leaving: inout [(Relation, RelationID?)]) -> [RelationID] {
         var unborn: [RelationID] = []
         for (old, successor) in leaving where old.sequence == 0 {
@@ -234,7 +235,8 @@ package struct ReleaseExchange: Sendable {
         return unborn
     }
 
-    /// Whether a version that is gone came from the same transaction. An older release would have been ended without a note.
+    /// Whether a version that is gone came from the same transaction. An older release would have been ended without a
+    /// note.
     private func wasPassedOver(_ id: RelationID) -> Bool {
         release.switched == release.staged
             && catalog.releases.all.contains { other in

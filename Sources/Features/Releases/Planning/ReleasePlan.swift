@@ -21,9 +21,9 @@ package struct ReleasePlan: Sendable {
     package private(set) var prelude: [CatalogOperation] = []
     /// The new versions, with the sinks last.
     package private(set) var versions: [Version] = []
-    /// What the file's comments and indexes change.
+    /// The operations that apply the file's comments and indexes.
     package private(set) var additions: [CatalogOperation] = []
-    /// What the switch changes in place.
+    /// The operations with which the switch changes options in place.
     package private(set) var optionChanges: [CatalogOperation] = []
     /// The catalog with the new versions. The old ones are still in it, under other names.
     package private(set) var after: Catalog
@@ -146,7 +146,7 @@ package struct ReleasePlan: Sendable {
             .last { $0.traits.contains(.connector) && DefinitionSyntax.haveSameTree($0.statement, statement.text) }
     }
 
-    /// Where to query the staged versions, if that is not the usual place.
+    /// A note that says in which schema to query the staged versions, or nil if that is the usual one.
     package var schemaNote: String? {
         schema == before.schema(for: .staged)
             ? nil : "another release has staged these relations too, so this one has the schema \(schema)"
@@ -221,7 +221,7 @@ package struct ReleasePlan: Sendable {
             after.apply(.move(old.id, schema: "previous", name: old.id.rawValue, statement: old.statement))
             return after.apply(.setInactive(old.id, InactiveVersion(.previous, serving: nil)))
         }
-        // Its own statement still has the names that its inputs are bound by.
+        // A renamed relation keeps its old statement, which still has the names by which its inputs are bound.
         let schema: String = item.name.qualifier ?? Namespace.standard
         let statement: String =
             old.kind == .sink ? text : SQLText.definition(old.statement, named: item.name.name, in: schema)
@@ -262,7 +262,7 @@ package struct ReleasePlan: Sendable {
         own.replaced = (old ?? returning(item))?.id
         own.beforeRelease = before.state
         own.sharing = .withState
-        // What is rebuilt is meant to be computed again, and so is all that follows it.
+        // A rebuilt relation is meant to be computed again, and so are its readers. They must not take over state.
         own.keepsState = draft.rebuilt.isEmpty && !own.hasFormerNodes
         for column in old?.columns ?? [] {
             own.columnDispositions[column.name] = draft.terms?.disposition(of: "\(item.name.text).\(column.name)")
@@ -409,8 +409,8 @@ extension Relation {
         (constraints ?? []).compactMap(\.target).contains { $0 != id && tables.contains($0) }
     }
 
-    /// A unique index whose expressions can no longer be computed, such as for want of an enum's label. For a view, it is
-    /// a unique index that the changed query no longer guarantees.
+    /// A unique index whose expressions can no longer be computed, such as for want of an enum's label. For a view, it
+    /// is a unique index that the changed query no longer guarantees.
     fileprivate func brokenIndex(after old: Relation, isRebuilt: Bool) -> String? {
         guard let indexes else { return nil }
         guard schema != nil else {
@@ -438,7 +438,7 @@ extension Relation {
         keepPromise(of: old)
         if isSame, schema != nil, alert == nil {
             dropsDeadLetters = old.dropsDeadLetters
-            // Its enums may have other names by now.
+            // The old statement is kept only if the table's enums still have the same names.
             if bindings?.mapValues(\.label) == old.bindings?.mapValues(\.label) { statement = old.statement }
         }
         var lost: [String] = []
