@@ -88,8 +88,8 @@ extension SessionBackend {
         if let failure { throw failure }
     }
 
-    /// Drops the relations of a `CREATE` whose views could not read their input, so that the failed statement leaves nothing.
-    /// A view that is suspended stays, because its error says how to resume it.
+    /// Drops the relations of a `CREATE` whose views could not read their input, so that the failed statement leaves
+    /// nothing. A view that is suspended stays, because its error says how to resume it.
     func takeBack(_ operations: [CatalogOperation], after error: SessionError) async {
         let created: [Relation] = operations.deployments.map(\.relation)
         guard error.origin == .node(.sourceFailed), created.count == operations.count,

@@ -42,24 +42,27 @@ package protocol DraftFeature: Feature {
     func operations(of draft: ReleaseDraft, _ catalog: Catalog, _ backend: SessionBackend) async throws(SessionError)
         -> [CatalogOperation]?
 
-    /// If a transaction's change takes materialized views away and creates others, builds the new ones on trial and drops
-    /// them again. That is a change of the catalog.
+    /// If a transaction's change takes materialized views away and creates others, builds the new ones on trial and
+    /// drops them again. That is a change of the catalog.
     ///
     /// - Throws: why a new view cannot be built.
     func tryViews(of operations: [CatalogOperation], after version: Int64, _ backend: SessionBackend)
         async throws(SessionError)
 
-    /// Makes a transaction's change of the catalog, so that it loses neither rows nor views. Returns what to tell the client.
+    /// Makes a transaction's change of the catalog, so that it loses neither rows nor views. Returns what to tell the
+    /// client.
     ///
     /// - Parameters:
     ///   - session: the one that commits. It holds back the writers of the tables that the change alters.
-    ///   - checkConsent: refuses the change if it has harmful effects. It is called again if later records could add some.
+    ///   - checkConsent: refuses the change if it has harmful effects. It is called again if later records could add
+    ///     some.
     func commit(
         _ operations: [CatalogOperation], access: [AccessOperation], after version: Int64, in session: SQLSession,
         _ backend: SessionBackend, checkConsent: @Sendable () async throws(SessionError) -> Void
     ) async throws(SessionError) -> [String]
 
-    /// Called when a transaction's rows have reached the relations that it has created. Returns what to tell the client.
+    /// Called when a transaction's rows have reached the relations that it has created. Returns what to tell the
+    /// client.
     func didCommit(creating created: Set<RelationID>, _ backend: SessionBackend) async -> [String]
 
     /// Releases a draft, and waits until queries see the new versions. Returns notices for the client, or nil if the

@@ -24,7 +24,8 @@ extension SQLSession {
         let reading = MissingRowEffects(of: plan)
         let isStrict: Bool = use == .written || plan.inlined != nil
         let shown: Catalog = catalog.limited(to: rights)
-        // Two versions of a view are compared by the rows that they show, because a release may be what corrects the failure.
+        // Two versions of a view are compared by the rows that they show, because a release may be what corrects the
+        // failure.
         let compared: [RelationID] = read.rows.keys.flatMap { id -> [RelationID] in
             guard let serving: RelationID = catalog[id]?.inactive?.serving, read.rows[serving] != nil else { return [] }
             return [id, serving]

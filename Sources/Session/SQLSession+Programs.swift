@@ -32,7 +32,8 @@ extension SQLSession {
             let plan: SharedPlan = known.shared.plan(
                 on: PlanSlot.Basis(catalogNumber: backend.sessions.plans.number(of: ticket), rights, settings)),
             let program: QueryProgram = plan.program, ticket.serves(program),
-            // Only a transaction takes back the first settings if a later one is refused.
+            // `set_config` runs here only in a transaction, which can undo the first settings if a later one is
+            // refused.
             !plan.configures || transaction != nil,
             let arguments: [Datum] = arguments(of: plan, values)
         else { return nil }
@@ -87,7 +88,8 @@ extension SQLSession {
         return nil
     }
 
-    /// The results of a text, as ``statements(_:_:)`` gives them. A query is planned once for all sessions and arguments.
+    /// The results of a text, as ``statements(_:_:)`` gives them. A query is planned once for all sessions and
+    /// arguments.
     package func results(of text: String, arguments: [String?]) async throws(SessionError) -> StatementResults {
         guard transaction == nil, let (plan, values, catalog) = await sharedPlan(of: text, arguments: arguments),
             let result: StatementResult = try await run(plan, values, catalog)
@@ -200,8 +202,8 @@ extension SQLSession {
         return answer
     }
 
-    /// Makes the calls of `set_config` whose arguments a program has given. nil if one is refused: the ordinary path then
-    /// meets the same error, and fails the transaction.
+    /// Makes the calls of `set_config` whose arguments a program has given. Returns nil if a call is refused. The
+    /// ordinary path then meets the same error, and fails the transaction.
     private func configure(_ given: [Datum], _ columns: [ColumnSchema]) -> QueryResult? {
         let changes = SettingChanges(shownSettings)
         var shown: [Column] = []

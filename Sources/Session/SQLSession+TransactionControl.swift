@@ -70,8 +70,8 @@ extension SQLSession {
         }
     }
 
-    /// Runs a plain BEGIN, or the COMMIT of a transaction that has only read, and returns its tag. nil for anything else, which
-    /// must be executed.
+    /// Runs a plain BEGIN, or the COMMIT of a transaction that has only read, and returns its tag. Returns nil for any
+    /// other command, which must be executed in the ordinary way.
     package func controlAtOnce(_ command: SessionCommand?) -> String? {
         switch (command, transaction) {
         case (.transaction(.begin(let modes, let tag))?, nil):

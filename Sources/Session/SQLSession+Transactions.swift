@@ -159,7 +159,7 @@ extension BoundStatement {
 }
 
 extension Catalog {
-    /// What to tell the client who creates a relation.
+    /// Returns the notice for the client who creates a relation.
     func notice(of deployment: Deployment) -> String? {
         let cut: String? = state.since(deployment.relation).map {
             "\"\(deployment.relation.name)\" begins with the records after \(TextFormat.string(.timestamp($0))) UTC; older ones were deleted"

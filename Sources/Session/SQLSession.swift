@@ -61,8 +61,8 @@ package struct Sessions: Sendable {
 /// transaction.
 ///
 /// A session knows no protocol. The code for PostgreSQL's protocol or for HTTP opens one from ``Sessions``, passes it a
-/// text, and turns each ``StatementResult`` or ``SessionError`` into its own messages. The session parses and binds each
-/// statement with the client's present rights, and acts on the node through its ``SessionBackend``.
+/// text, and turns each ``StatementResult`` or ``SessionError`` into its own messages. The session parses and binds
+/// each statement with the client's present rights, and acts on the node through its ``SessionBackend``.
 ///
 /// A session remembers what it has written and read, and its later reads are never older. A statement that fails inside
 /// a transaction fails that transaction.
@@ -84,7 +84,7 @@ package actor SQLSession {
     package var settings: SessionSettings {
         didSet { backend.caller.follow(settings.facts) }
     }
-    /// What this session has written and seen. Later reads are never older.
+    /// The frontier of all that this session has written and seen. Later reads are never older.
     package var seen = Frontier()
     /// The statement that is running.
     package internal(set) var text = ""
@@ -94,7 +94,7 @@ package actor SQLSession {
     var temporaryStore: TemporaryStore = TemporaryStore()
     /// The `COPY … FROM` that is under way.
     var copying: RunningCopy?
-    /// What `set_config` is asked to do in the running query.
+    /// The changes that calls of `set_config` have asked for in the running query.
     var configured: SettingChanges?
     /// The subscriptions of the session's `LISTEN` statements, by channel.
     var channels: [String: Listening] = [:]

@@ -61,7 +61,8 @@ extension SessionBackend {
         return completed
     }
 
-    /// Tells the client who has created a source how the keys of its topic are read, unless the statement has said that.
+    /// Tells the client who has created a source how the keys of its topic are read, unless the statement has said
+    /// that.
     func noticeOfKeyFormat(ofNew relation: Relation) async -> String? {
         guard let written: TableSchema = relation.schema, written.connector == "kafka", relation.inheritance == nil
         else { return nil }

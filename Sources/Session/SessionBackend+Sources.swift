@@ -43,8 +43,8 @@ extension SessionBackend {
         return [runtime.connectors.description(of: table.connector)?.source?.notice?(table)].compactMap { $0 }
     }
 
-    /// Refuses new sources and sinks that name a forbidden file, and new sinks whose targets have other people's rows. A sink
-    /// whose target cannot be asked is created, and looks there itself before it writes.
+    /// Refuses new sources and sinks that name a forbidden file, and new sinks whose targets have other people's rows.
+    /// A sink whose target cannot be asked is created, and looks there itself before it writes.
     ///
     /// - Parameter catalog: a catalog that has the connections of the new relations.
     func checkPlaces(of deployments: [Deployment], _ catalog: Catalog) async throws(SessionError) {

@@ -21,7 +21,7 @@ final class SharedPlan: Sendable {
     let page: PageParameters
     /// See ``Parameters/hasMixedTypes``.
     let hasMixedTypes: Bool
-    /// nil if the query always runs in the ordinary way.
+    /// The plan as a program for the fast path, or nil if the query always runs on the ordinary path.
     let program: QueryProgram?
     /// Whether the program gives the arguments of calls of `set_config`, which the session then makes.
     let configures: Bool

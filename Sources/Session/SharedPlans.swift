@@ -145,7 +145,8 @@ package final class SharedPlans: Sendable {
     }
 }
 
-/// The shared plan that a prepared statement has used last. While the session stays as it was, nothing is looked up again.
+/// The shared plan that a prepared statement has used last. While the session stays as it was, nothing is looked up
+/// again.
 final class PlanSlot: Sendable {
     /// Everything that has decided which plan the slot got.
     struct Basis: Equatable {

@@ -60,7 +60,7 @@ extension Relation.Kind {
 }
 
 extension Relation {
-    /// What its CREATE statement answers.
+    /// The result of the relation's CREATE statement.
     var creation: StatementResult.Effect {
         switch kind {
         case .table, .materializedView, .view, .sink: .created(kind)

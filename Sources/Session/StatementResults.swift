@@ -20,7 +20,7 @@ package struct StatementResults: AsyncSequence, AsyncIteratorProtocol {
     /// Whether the text had no statement, or all results were taken.
     package var isEmpty: Bool { rest.isEmpty && ready.isEmpty }
 
-    /// What the next statement asks of the connection.
+    /// The cursor or COPY command of the next statement, if it is one. The connection must take part in it.
     package var transfer: Transfer? { ready.isEmpty ? rest.first?.transfer : nil }
 
     /// The text of the next statement.

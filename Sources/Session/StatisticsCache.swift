@@ -9,7 +9,7 @@ internal import Synchronization
 /// so they add no cost to ingestion.
 package final class StatisticsCache: Sendable {
     private struct Entry {
-        /// nil if the relation could not be read.
+        /// The statistics, or nil if the relation could not be read.
         let statistics: RowStatistics?
         let time: ContinuousClock.Instant = .now
     }

@@ -7,10 +7,11 @@ internal import SQL
 // the SQL before and after, the user and the cause is appended, and the change then links to that record.
 
 extension SessionBackend {
-    /// Writes down what a change is about to do to definitions. Returns the link that the change must have, or nil if no
-    /// definition changes.
+    /// Writes down what a change is about to do to definitions. Returns the link that the change must have, or nil if
+    /// no definition changes.
     ///
-    /// - Parameter release: the release that the change belongs to, if its operations do not have that release's record.
+    /// - Parameter release: the release that the change belongs to, if its operations do not have that release's
+    ///   record.
     func appendHistory(
         of operations: [CatalogOperation], _ steps: [AccessOperation], _ before: Catalog, release: Release? = nil
     ) async throws(SessionError) -> HistoryLink? {

@@ -17,8 +17,8 @@ package struct LiveBatch: Sendable {
 package struct LiveUpdate: Sendable {
     /// The id under which the subscription was added to its group.
     package let id: Int
-    /// Whether the client must forget the rows that it has, before it applies the changes. The first update of a subscription that
-    /// began without a token is no reset, because its client has no rows.
+    /// Whether the client must forget the rows that it has, before it applies the changes. The first update of a
+    /// subscription that began without a token is no reset, because its client has no rows.
     package let isReset: Bool
     /// Whether the query reads a table that is loading or has stopped. Each change of this brings an update.
     package let isStale: Bool

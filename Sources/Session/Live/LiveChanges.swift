@@ -5,7 +5,7 @@ internal import Synchronization
 /// A change of the rows of a live query. All subscribers of the query share this object and its encoded bytes, so the
 /// work does not grow with the number of subscribers.
 package final class LiveChanges: Sendable {
-    /// Where the rows of an ordered query go and come. First remove, and then insert.
+    /// The positions at which rows leave and enter an ordered query's result. Apply the removals first.
     package struct Order: Sendable {
         /// Positions in the former list of rows, ascending.
         package let removed: [Int]
@@ -30,7 +30,7 @@ package final class LiveChanges: Sendable {
     package let columns: [ColumnSchema]
     /// The retractions and then the insertions, with their weights. With an ``order``, only the inserted rows.
     package let rows: [Delta]
-    /// nil unless the query has ORDER BY and the request has ``LiveRequest/keepsOrder``.
+    /// The positions of the rows, if the query has ORDER BY and the request has ``LiveRequest/keepsOrder``.
     package let order: Order?
     package let byteCount: Int
     package let budget: MemoryBudget

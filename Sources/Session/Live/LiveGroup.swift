@@ -24,13 +24,14 @@ package final class LiveGroup: Sendable {
 
     deinit { close(SessionError(CoordinationError(.stopped, "the client has gone"))) }
 
-    /// Begins a subscription, and returns its columns. Its first rows come with a batch, which may be there before this returns.
+    /// Begins a subscription, and returns its columns. Its first rows come with a batch, which may be there before this
+    /// returns.
     package func add(_ request: LiveRequest, as id: Int) async throws(SessionError) -> [ColumnSchema] {
         try await add(request, as: id, serial: try reserve(id))
     }
 
-    /// Takes the id for ``add(_:as:serial:)``, and returns the serial number. From now on, ``remove(_:)`` ends that subscription,
-    /// even if it has not begun.
+    /// Takes the id for ``add(_:as:serial:)``, and returns the serial number. From now on, ``remove(_:)`` ends that
+    /// subscription, even if it has not begun.
     package func reserve(_ id: Int) throws(SessionError) -> Int { try outbox.open(id, countMax: Self.subscriptionsMax) }
 
     /// Begins a subscription whose id is reserved.

@@ -247,7 +247,7 @@ final class LiveOutbox: Sendable {
 }
 
 extension LiveUpdate {
-    /// One update in the place of some that follow each other.
+    /// Merges consecutive updates into one.
     init(merging updates: [LiveUpdate]) {
         let reset: Int? = updates.lastIndex(where: \.isReset)
         let last: LiveUpdate = updates[updates.count - 1]

@@ -132,7 +132,8 @@ extension LiveQueries {
 
     /// The changes that lead to `rows` from the rows with `checksum`, given the `missed` changes of the relation.
     ///
-    /// - Parameter others: queries that this user has followed lately. The token may be of one, if memberships have changed.
+    /// - Parameter others: queries that this user has followed lately. The token may be of one, if memberships have
+    ///   changed.
     private func changes(
         to rows: LiveChanges, from checksum: UInt64, _ missed: [Delta], at start: LiveBaseline,
         otherwiseUnder others: [SharedQuery.QueryContent]

@@ -88,7 +88,8 @@ extension LiveQueries {
         }
     }
 
-    /// Outdates the subscriptions under policies when a relation that they read stops, or goes on while another stays stopped.
+    /// Outdates the subscriptions under policies when a relation that they read stops, or goes on while another stays
+    /// stopped.
     func checkPolicyInputs(stopped now: Set<RelationID>) {
         guard exchange(&stopped, with: now) != now, !now.isEmpty else { return }
         outdate(

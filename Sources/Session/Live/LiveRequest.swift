@@ -4,7 +4,8 @@ package import SQL
 /// Describes a subscription that a client asks for: what to follow, and with which options.
 package struct LiveRequest: Sendable {
     package enum Subject: Sendable {
-        /// The rows of a materialized view or a table with a key. `rows` may choose some of them by a key or a condition.
+        /// The rows of a materialized view or a table with a key. `rows` may choose some of them by a key or a
+        /// condition.
         case relation(Relation, rows: RowQuery?)
         /// One SELECT. The arguments replace `$1` and so on, and are never read as SQL.
         case query(String, arguments: [String?])
@@ -26,7 +27,8 @@ package struct LiveRequest: Sendable {
     package var start: Start = .rows
     /// The most bytes of changes that may wait for the client, and of rows that the node keeps for the query.
     package var budget: Int = LiveRequest.budgetDefault
-    /// Whether the client understands ``LiveUpdate/isReset``. Any other client gets an error where it would get a reset.
+    /// Whether the client understands ``LiveUpdate/isReset``. Any other client gets an error where it would get a
+    /// reset.
     package var acceptsReset: Bool = false
     /// Whether the changes of a query with ORDER BY come with ``LiveChanges/order``.
     package var keepsOrder: Bool = false

@@ -17,7 +17,7 @@ struct PreviousResults {
     }
 
     private static let bytesMax: Int = 8 << 20
-    /// What an entry is taken to weigh besides its rows.
+    /// The bytes that an entry counts for, besides its rows.
     private static let entryBytes: Int = 4 << 10
 
     /// The results of each key, oldest first.

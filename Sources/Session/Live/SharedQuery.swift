@@ -254,7 +254,7 @@ final class SubscriberGroup {
             && subscribers.contains { $0.listener?.baseline != nil }
     }
 
-    /// All that its subscriptions read.
+    /// All relations that the group's subscriptions read.
     var relations: [RelationID] {
         let lists: [[RelationID]] = subscribers.compactMap { $0.listener?.query.prepared.relations }
         return lists.count == 1 ? lists[0] : Set(lists.joined()).sorted()

@@ -8,13 +8,13 @@ internal import SQL
 
 /// The earlier values and the bookkeeping that a session needs to restore its settings, and to report their changes.
 struct SettingsHistory {
-    /// What RESET goes back to.
+    /// The settings that RESET goes back to.
     var initial: SessionSettings
-    /// What holds after COMMIT, if SET LOCAL has changed something.
+    /// The settings that will hold after COMMIT, if SET LOCAL has changed something.
     var lasting: SessionSettings?
     /// The index, among the transaction's endings, of the newest callback that restores the settings.
     var ending: Int?
-    /// What the client was told, and whether a setting was changed since.
+    /// The values that were last reported to the client, and whether a setting was changed since.
     var reported: [String: String] = [:]
     var isChanged: Bool = true
     /// Whether the open transaction has changed a setting that is not the application's own.
@@ -26,7 +26,8 @@ extension SQLSession {
     private static let settingBytesMax: Int = 1 << 20
     private static let settingsMax: Int = 1000
 
-    /// Applies the settings of the client's role, and then those that it sends when it connects. RESET goes back to them.
+    /// Applies the settings of the client's role, and then those that it sends when it connects. RESET goes back to
+    /// them.
     package func start(with parameters: [(name: String, value: String)]) async throws(SessionError) {
         let rights: Rights? = try await backend.caller.rights()
         settings.begin(for: backend.caller.client, rights, backend.lastPolicy)

@@ -8,8 +8,8 @@ internal import Synchronization
 
 /// Checks a table's constraints on records that no SQL statement has written, such as pushed ones.
 ///
-/// A record that breaks a `CHECK` is appended as a ``RefusedRecord``, which becomes a dead letter. So the log alone decides
-/// which rows a table has, and a replay gives the same rows whatever constraints the table has by then.
+/// A record that breaks a `CHECK` is appended as a ``RefusedRecord``, which becomes a dead letter. So the log alone
+/// decides which rows a table has, and a replay gives the same rows whatever constraints the table has by then.
 package struct InputRules: Sendable {
     private let table: Relation
     private let rules: [TableRule]

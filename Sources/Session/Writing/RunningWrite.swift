@@ -77,7 +77,7 @@ final class RunningWrite {
     /// The tasks that are encoding batches, oldest first.
     private var encoding: [Task<Encoded, Never>] = []
 
-    /// So many bytes of rows are worth a task.
+    /// The least size of rows, in bytes, for which encoding is worth a separate task.
     private static let taskBytes: Int = 512 << 10
     private static let tasksMax: Int = 3
 

@@ -109,8 +109,8 @@ extension SQLSession {
             hint: "Run the transaction again.")
     }
 
-    /// A transaction that only adds rows to one table without a key needs no lock, so many can commit at once. It passes
-    /// the topic's gate as a push does. Returns the topic whose gate it has entered, or nil if it needs locks.
+    /// A transaction that only adds rows to one table without a key needs no lock, so many can commit at once. It
+    /// passes the topic's gate as a push does. Returns the topic whose gate it has entered, or nil if it needs locks.
     private func enterGate(for ended: Transaction) async -> String? {
         let work: TransactionWork = ended.work
         guard ended.lock == nil, ended.read.isEmpty, work.operations.isEmpty, work.amendments.isEmpty,

@@ -26,8 +26,8 @@ extension SQLSession {
         }
     }
 
-    /// Checks the waiting rows before a transaction alters a table for the first time. They may count as those of its own version
-    /// from then on, and COMMIT would miss what another session has changed since they were written.
+    /// Checks the waiting rows before a transaction alters a table for the first time. They may count as those of its
+    /// own version from then on, and COMMIT would miss what another session has changed since they were written.
     func checkVersions(beforeAltering tables: [TableSchema], in work: TransactionWork, _ catalog: Catalog)
         throws(SessionError)
     {
@@ -77,9 +77,9 @@ extension SQLSession {
         }
     }
 
-    /// Input that takes no lock may have changed a row that the transaction has read, may break a constraint that it adds,
-    /// or may make its rows late. So further input is held back, and these things are checked against all earlier input.
-    /// `holder` is set to what holds the input back.
+    /// Input that takes no lock may have changed a row that the transaction has read, may break a constraint that it
+    /// adds, or may make its rows late. So further input is held back, and these things are checked against all earlier
+    /// input. `holder` is set to what holds the input back.
     func checkAgainstOtherInput(
         _ ended: Transaction, _ catalog: Catalog, holder: inout TableLock?
     ) async throws(SessionError) {
@@ -112,8 +112,8 @@ extension SQLSession {
         }
     }
 
-    /// Holds back the pushes to these tables, and the commits that take no lock, until the transaction lets them go on or ends.
-    /// Returns the ends of the topics that have got records since the transaction has taken their locks.
+    /// Holds back the pushes to these tables, and the commits that take no lock, until the transaction lets them go on
+    /// or ends. Returns the ends of the topics that have got records since the transaction has taken their locks.
     ///
     /// - Parameter onEveryNode: whether it is an error that a node does not answer.
     func holdInput(
@@ -144,8 +144,8 @@ extension SQLSession {
         }
     }
 
-    /// Runs `body` while the driver reads no further in those of the tables that others than our clients can write to. The
-    /// clients must be waiting already, after ``holdWriters(of:)`` or ``lockAndCheck(_:alsoLocking:)``.
+    /// Runs `body` while the driver reads no further in those of the tables that others than our clients can write to.
+    /// The clients must be waiting already, after ``holdWriters(of:)`` or ``lockAndCheck(_:alsoLocking:)``.
     ///
     /// - Parameter body: it gets the tables whose input is held.
     package nonisolated func holdingOtherInput(

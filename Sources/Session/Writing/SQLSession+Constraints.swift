@@ -223,14 +223,15 @@ extension SQLSession {
         }
     }
 
-    /// An UPDATE of a table without a key takes no lock of the table, because its amendment may take long. This lock keeps
-    /// it apart from a transaction that adds a constraint.
+    /// An UPDATE of a table without a key takes no lock of the table, because its amendment may take long. This lock
+    /// keeps it apart from a transaction that adds a constraint.
     func takeLock(ofRulesOf table: Relation, in open: Transaction) async throws(SessionError) {
         guard let schema: TableSchema = table.schema, schema.primaryKey.isEmpty else { return }
         _ = try await takeLock(ofTopic: "\(schema.topic)/rules", named: table.name, in: open)
     }
 
-    /// Checks a new constraint at COMMIT if rows have come since it was checked. `ends` has the topics that have got some.
+    /// Checks a new constraint at COMMIT if rows have come since it was checked. `ends` has the topics that have got
+    /// some.
     func validate(again rule: AddedRule, upTo ends: [String: Frontier], in open: Transaction) async throws(SessionError)
     {
         guard !rule.isValidated || rule.tables.contains(where: { ends[$0.topic] != nil }) else { return }

@@ -28,7 +28,8 @@ extension SQLSession {
                 isPrivate(table.id, in: ended)
                 ? [] : try await backend.runtime.origins(of: ended.work.firstVersion(of: table.id))
             partitions = partitions.enumerated().map { $1.forNextRecord(of: table, in: $0) }
-            // The driver may have to append the rows of a transaction that changes the catalog, and chooses for itself then.
+            // The driver may have to append the rows of a transaction that changes the catalog, and chooses for itself
+            // then.
             if ended.work.operations.isEmpty, ended.work.amendments.isEmpty, records.partition == nil {
                 records.partition = try await backend.runtime.choosePartition(of: table.topic)
             }

@@ -35,7 +35,8 @@ extension SQLSession {
         try await backend.runtime.watch(of: .catalog).wait(within: .milliseconds(100))
     }
 
-    /// Whether a statement has failed only for a new key. It can be bound again, unless its transaction has written before.
+    /// Whether a statement has failed only for a new key. It can be bound again, unless its transaction has written
+    /// before.
     static func hasMetNewKey(_ error: SessionError) -> Bool { error.detail == newKeyDetail }
 }
 

@@ -10,7 +10,8 @@ internal import SQL
 extension SQLSession {
     /// Runs the statement for the first few of these lists, or for all, with the results that single runs would have.
     ///
-    /// The caller runs the rest one by one. That finds the error of a row, and serves the statements that cannot run together.
+    /// The caller runs the rest one by one. That finds the error of a row, and serves the statements that cannot run
+    /// together.
     /// - Throws: an error of the first list, such as a timeout.
     package func execute(_ known: PreparedStatement, forEach lists: [[Datum]]) async throws(SessionError)
         -> [StatementResult]
@@ -77,7 +78,8 @@ extension SQLSession {
             let key: [Expression] =
                 plan.arbiters.first?.values ?? table.primaryKey.map { .column($0, type: table.columns[$0].type) }
             let ofArguments: [Expression] = key.map { $0.substituting(rewrite.row).substituting(values) }
-            // A volatile value would be drawn twice. If such a key repeats, the statement fails, and the runs go one by one.
+            // A volatile value would be drawn twice. If such a key repeats, the statement fails, and the runs go one by
+            // one.
             return ofArguments.contains(where: \.isVolatile) ? nil : try arguments.evaluating(ofArguments)
         default: return nil
         }
@@ -174,7 +176,8 @@ extension PreparedStatement {
         plan != nil && !parameters.isEmpty && statement?.isWrite == true && transfer == nil
     }
 
-    /// Whether each run writes at most one row, without a query. False until the statement has a plan for all arguments.
+    /// Whether each run writes at most one row, without a query. False until the statement has a plan for all
+    /// arguments.
     package var writesOneRow: Bool {
         if case .write(let write)? = plan?.entry?.bound { RepeatedWrite(write) != nil } else { false }
     }
