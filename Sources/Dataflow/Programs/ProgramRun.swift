@@ -1,8 +1,12 @@
-/// The rows of a step.
+// Executes a `QueryProgram`, the fast path for queries that read only a few rows. A run pulls rows through the query's
+// operators, its *steps*, and reads them from *shards*, each of which is one worker's share of a view or table. If the
+// rows turn out to be many, the run *declines*, and the caller runs the query with the general `QueryRunner`.
+
+/// The rows that a step has produced.
 struct StepRows {
-    /// nil for none. All weights are positive.
+    /// The rows, or nil if there are none. All weights are positive.
     var rows: Delta?
-    /// False if it lacks the rows after some point of the order that was asked for.
+    /// False if the rows after some point of the requested order are missing.
     var isAll: Bool = true
 }
 
@@ -34,14 +38,14 @@ package final class ProgramRun: @unchecked Sendable {
     private let notesProbes: Bool
     private var constants: [Column] = []
     private var findings: [ShardRead.FoundRows] = []
-    /// How many of the findings this attempt has used.
+    /// How many of the `findings` this attempt has used.
     private var used: Int = 0
     private var visits: Int = 0
-    /// Gives nil if the read must wait.
+    /// Reads from shards without waiting. Returns nil if the read must wait.
     private var readAtOnce: (ShardRead) -> ShardRead.ReadOutcome? = { _ in nil }
-    /// What the answer depends on. It is empty unless it was asked for.
+    /// The rows that the answer depends on. The list is empty unless `notesProbes` was set.
     package private(set) var probes: [ShardProbe] = []
-    /// How long it has worked. The caller keeps this, because nothing here has a clock.
+    /// How long the run has worked. The caller updates this, because the run has no clock.
     package var nanoseconds: Int64 = 0
     /// The most bytes that the rows of one step have taken.
     package private(set) var peakBytes: Int = 0
@@ -151,7 +155,8 @@ package final class ProgramRun: @unchecked Sendable {
 
     // MARK: Steps
 
-    /// At least the first rows that are wanted, or all. It asks for more until filters and joins have left enough.
+    /// Returns all rows of a step, or at least the wanted first rows. It asks for more until enough rows pass the
+    /// filters and joins.
     private func firstRows(of step: ProgramStep, _ wanted: WantedRows) throws(RunHalt) -> Delta? {
         var asked: WantedRows = wanted
         while true {
@@ -234,7 +239,8 @@ package final class ProgramRun: @unchecked Sendable {
         return StepRows(rows: try apply(step, to: sides), isAll: isAll)
     }
 
-    /// A semi join on one column, as a policy's memberships make it. The right side is a list of values, so it needs no operator.
+    /// Runs a semi join on one column, such as a row policy's test of membership. The right side is only a list of
+    /// values, so no operator is needed.
     private func rowsWithPartners(_ step: ProgramStep, keys: (left: Int, right: Int), _ given: [WantedRows], first: Int)
         throws(RunHalt) -> StepRows
     {
@@ -276,7 +282,7 @@ package final class ProgramRun: @unchecked Sendable {
         do throws(GraphError) { return try steps.makeOperator(kind, for: step) } catch { throw .declined }
     }
 
-    /// Gives the rows of each input to an operator of this run alone, the last input first.
+    /// Creates an operator for this run, and gives it the rows of each input, the last input first.
     private func apply(_ step: ProgramStep, to inputs: [Delta?]) throws(RunHalt) -> Delta? {
         let operation: Operator = try makeOperator(step) {
             .literal(constants[$0].datum(at: 0), type: constants[$0].type)
@@ -369,7 +375,8 @@ package final class ProgramRun: @unchecked Sendable {
                 places.removeFirst()
                 return values
             }
-            // Shards stop at different points of the order. Up to this one, all of them have given their rows.
+            // Shards stop at different points of the order. Up to the first `limit` rows, all shards have given their
+            // rows.
             if let limit: Int = wanted.limit, !found.isAll || rows.count > 2 * limit {
                 (rows, last) = rows.first(limit, by: wanted.order)
                 result.isAll = false
@@ -388,7 +395,8 @@ extension Delta {
         weights?.withValues(as: Int64.self) { $0.prefix(count).contains(where: test) } ?? false
     }
 
-    /// The first rows of an order with all that tie with the last of them, and the keys of that one. It has so many.
+    /// Returns the first `count` rows of an order with all rows that tie with the last of them, and that row's sort
+    /// keys. The batch must have at least `count` rows.
     fileprivate func first(_ count: Int, by order: [SortKey]) -> (Delta, [(key: SortKey, value: Column)]) {
         let sorted: [Int] = (0..<self.count).sorted { SortedRows.compare(columns, $0, columns, $1, by: order) < 0 }
         let last: Int = sorted[count - 1]

@@ -1,3 +1,7 @@
+// The operators of a `QueryProgram`, the fast path for queries that read only a few rows. Each `ProgramStep` translates
+// a request for some of its rows into requests to its inputs, which pushes filters and limits down to the scans.
+// `ProgramSteps` holds all steps of a program, so that later runs can reuse them.
+
 /// The steps of a ``QueryProgram`` for one run at a time.
 // SAFETY: a run has it alone, from `takeSteps` until `giveBack`.
 final class ProgramSteps: @unchecked Sendable {
@@ -45,28 +49,28 @@ final class ProgramSteps: @unchecked Sendable {
     }
 }
 
-/// One operator of a ``QueryProgram``. It knows which rows of its inputs it needs for some of its own.
+/// One operator of a ``QueryProgram``. It knows which rows of its inputs it needs to produce the rows that are wanted.
 final class ProgramStep {
-    /// A filter has only the conditions that ``tests`` lacks.
+    /// The step's node of the plan. A filter keeps only the conditions that are not among ``tests``.
     let node: GraphNode
     let inputs: [ProgramStep]
     let inputTypes: [[DataType]]
     let scan: QueryProgram.ScannedRelation?
     private let tests: [RangeTest]
-    /// Whether it is a filter that has nothing but these.
+    /// Whether the step is a filter that consists of ``tests`` alone.
     let onlyNarrows: Bool
-    /// For a projection that computes nothing: the columns of its input.
+    /// For a projection that computes nothing, the input columns that it picks.
     let picked: [Int]?
     /// The numbers of the constants in its expressions.
     let constants: [Int]
     /// Whether one operator serves all runs. It then gets the constants as further columns of its input.
     let keepsOperator: Bool
     var operation: Operator?
-    /// For a scan: what stands for each column that nobody reads.
+    /// For a scan, the placeholders for the columns that are not read.
     var unread: [UnreadColumn]
-    /// For a join: the input to begin with, by the ``WantedRows/shape`` of what is asked of it.
+    /// For a join, the input to read first, by the ``WantedRows/shape`` of the request.
     var firstInputs: [Int: Int] = [:]
-    /// For a shared step: all its rows, once this run has made them. Constant rows stay for later runs.
+    /// All rows of a shared step, once this run has made them. Constant rows stay for later runs.
     var whole: StepRows?
     private var readers: Int = 0
 
@@ -97,7 +101,8 @@ final class ProgramStep {
         inputTypes = inputs.map(\.node.types)
         unread = scan == nil ? [] : node.types.map { UnreadColumn($0) }
         var numbers: Set<Int> = []
-        // A list is quick only as a literal, and an array would be copied for each row.
+        // An array constant rules out a kept operator: a list is quick only as a literal, and would be copied for each
+        // row.
         var hasArray: Bool = false
         var open: [Expression] = node.kind.expressions
         while let part: Expression = open.popLast() {
@@ -115,7 +120,8 @@ final class ProgramStep {
         for input in inputs { input.readers += 1 }
     }
 
-    /// What it asks of each input, and the ranges that it must check in its own rows. nil if no row can be wanted.
+    /// Returns the request to each input, and the ranges that the step must check in its own rows. Returns nil if no
+    /// row can match.
     ///
     /// A range may go to an input only if leaving out the input's other rows changes none of the wanted rows.
     func split(_ wanted: WantedRows, _ values: [Column]) -> (inputs: [WantedRows], rest: [Int: ColumnRange])? {
@@ -174,7 +180,7 @@ final class ProgramStep {
         return (asked, rest)
     }
 
-    /// A guess of how many rows it must read before any join can tell it which ones count.
+    /// Estimates how many rows the step must read if no join narrows the request further.
     func cost(of wanted: WantedRows, _ values: [Column]) -> Int {
         if let scan { return RowAccess(wanted, types: node.types, key: scan.key, indexes: scan.indexes).cost }
         guard let asked: [WantedRows] = split(wanted, values)?.inputs else { return 0 }
@@ -214,7 +220,7 @@ extension WantedRows {
 }
 
 extension RowBound {
-    /// nil if one of its columns has no number.
+    /// Renumbers the bound's columns. Returns nil if a column has no new number.
     fileprivate func mappingColumns(_ number: (Int) -> Int?) -> RowBound? {
         var mapped: RowBound = self
         for place in fields.indices {

@@ -1,18 +1,20 @@
 internal import Synchronization
 
-/// A compiled query that reads few rows. It runs with any arguments and on any thread, and saves the cost of building a
-/// ``Worker``.
+/// The fast path for queries that read only a few rows, such as look-ups by key or one page of an index. A program is
+/// compiled once, runs with any arguments and on any thread, and saves the cost of building a ``Worker`` for each
+/// query.
 ///
 /// A run asks the last operator for its rows, and each operator asks its inputs only for the rows that it can use. So a
 /// filter, or the other side of a join, decides which keys and ranges of a relation are read. If the rows turn out to
-/// be many, or if anything fails, the run gives no answer, and the caller runs the query in the ordinary way.
+/// be many, or if anything fails, the run gives no answer, and the caller runs the query in the ordinary way, with
+/// ``QueryRunner``.
 package final class QueryProgram: Sendable {
     /// What a scan needs to know of its relation.
     struct ScannedRelation: Sendable {
         let relation: RelationID
         /// The columns that the query reads.
         let columns: [Int]
-        /// Empty if rows cannot be found by their key.
+        /// The columns of the relation's key. Empty if rows cannot be found by their key.
         let key: [Int]
         let indexes: [[SortKey]]
     }
@@ -27,11 +29,12 @@ package final class QueryProgram: Sendable {
     let scans: [OperatorID: ScannedRelation]
     /// The views whose dead letters could make any answer wrong, and those that could only make an empty one wrong.
     let failureSources: (always: [RelationID], ifEmpty: [RelationID])
-    /// All relations whose shards it may ask, for their rows or for their dead letters.
+    /// All relations whose shards a run may ask for rows or for dead letters.
     package let relations: [RelationID]
-    /// The plain views that it reads through. An expectation can hold them.
+    /// The plain views that were inlined into the plan. A violated expectation can hold them back.
     package let inlinedViews: [RelationID]
-    /// Operators keep nothing from one run to the next, but only one thread can use them at a time.
+    /// The sets of steps that no run is using. Operators keep no rows from one run to the next, but only one thread can
+    /// use them at a time.
     private let idle: Mutex<[ProgramSteps]> = Mutex([])
 
     /// The most bytes of the rows that one operator gives. Their number is at most ``Delta/rowsMax``.
@@ -104,7 +107,7 @@ package final class QueryProgram: Sendable {
         return readsNoRow(expression) && hasArgument
     }
 
-    /// For each operator, the columns of its rows that are read behind it.
+    /// Finds for each operator the output columns that later operators read.
     private static func neededColumns(in plan: QueryPlan) -> [OperatorID: Set<Int>] {
         let widths = Dictionary(plan.graph.nodes.map { ($0.id, $0.types.count) }) { first, _ in first }
         var needed: [OperatorID: Set<Int>] = [plan.output: Set(0..<widths[plan.output, default: 0])]
@@ -145,7 +148,8 @@ package final class QueryProgram: Sendable {
 
     func takeSteps() -> ProgramSteps { idle.withLock { $0.popLast() } ?? ProgramSteps(self) }
 
-    /// Expressions remember the results of costly functions, which no budget counts. So steps serve only for a while.
+    /// Keeps steps for another run. Expressions cache the results of costly functions, which no budget counts, so steps
+    /// are dropped once enough rows have passed through them.
     func giveBack(_ steps: ProgramSteps) {
         guard steps.passedBytes <= Self.passedBytesMax else { return }
         idle.withLock { if $0.count < Self.idleMax { $0.append(steps) } }
@@ -153,7 +157,7 @@ package final class QueryProgram: Sendable {
 }
 
 extension Expression {
-    /// In the plan of a ``QueryProgram``: a value that is computed once for each run.
+    /// Stands for a value that is computed once for each run, in the plan of a ``QueryProgram``.
     static func constant(_ number: Int, type: DataType) -> Expression { .slot(.outer, number, type: type) }
 
     var constantNumber: Int? { if case .slot(.outer, let number, _) = self { number } else { nil } }

@@ -1,5 +1,6 @@
-/// A condition of a program that compares a column with a value. The rows within its range are exactly those that pass, so a
-/// step that has asked for that range need not test them again.
+/// A condition such as `id > $1`, which compares a column with a value, in a ``QueryProgram`` (the fast path for small
+/// queries). Such a condition can be expressed exactly as a range of values. So a step that has asked its input for
+/// that range need not test the rows again.
 struct RangeTest {
     private enum ComparedValue {
         case literal(Column)
@@ -11,7 +12,7 @@ struct RangeTest {
     private let symbol: Substring
     private let value: ComparedValue
 
-    /// nil for any other condition.
+    /// Returns nil unless the condition is such a comparison.
     init?(_ condition: Expression) {
         guard case .call(let key, let operands, _) = condition, operands.count == 2,
             operands[0].type == operands[1].type, operands[0].type.comparesAsStored,

@@ -1,4 +1,6 @@
-/// A read and its finding as bytes for another node. Both are lists of deltas, which are far quicker to write than CBOR.
+// Encodes a `ShardRead`, a small query's request for rows of a view or table, and its answer as bytes for another node.
+// Both are written as lists of row batches (deltas), which is far quicker than CBOR.
+
 extension ShardRead {
     /// The first delta has all whole numbers, the second the relation's name and a NULL of each of its columns. Then
     /// comes a delta for each value or list of values.
@@ -35,7 +37,7 @@ extension ShardRead {
 
     private static func number(of bound: ColumnRange.Bound?) -> Int { bound.map { $0.isStrict ? 2 : 1 } ?? 0 }
 
-    /// nil if the bytes are something else.
+    /// Decodes a read and its header. Returns nil if the bytes are malformed.
     package static func decode(_ bytes: [UInt8]) -> (header: [Int64], read: ShardRead)? {
         do {
             var reader = try WireReader(try DeltaCodec.decodeAll(bytes))
@@ -131,7 +133,7 @@ extension ShardRead {
 }
 
 extension ShardRead.FoundRows {
-    /// The first delta has its two numbers, and the others are its rows.
+    /// The encoded answer. The first delta has `isAll` and `examined`, and the other deltas are the rows.
     package var bytes: [UInt8] {
         var bytes: [UInt8] = []
         DeltaCodec.encode(Delta(columns: [Column.bigints([isAll ? 1 : 0, Int64(examined)])], count: 2), to: &bytes)
@@ -139,7 +141,7 @@ extension ShardRead.FoundRows {
         return bytes
     }
 
-    /// nil for no bytes, which say that the read was declined.
+    /// Decodes an answer. Returns nil if the bytes are malformed, or are empty, which says that the read was declined.
     package init?(_ bytes: [UInt8]) {
         let parts: [Delta]
         do throws(DeltaCodecError) { parts = try DeltaCodec.decodeAll(bytes) } catch { return nil }

@@ -1,5 +1,6 @@
-/// A request by one step of a ``QueryProgram`` for rows of a relation. The same request goes to each shard that may
-/// have such rows.
+/// A request for a few rows of a view or table, made by a ``QueryProgram``, the fast path for small queries. The same
+/// request goes to each *shard* (one worker's share of the rows) that may have such rows. The extension below answers
+/// it by key, by index or by a short scan, and declines if that would take long.
 package struct ShardRead: Sendable {
     /// What shards have found.
     package struct FoundRows: Sendable {
@@ -30,20 +31,20 @@ package struct ShardRead: Sendable {
     package let relation: RelationID
     /// Whether it asks for the relation's row errors instead of its rows.
     package let isOfErrors: Bool
-    /// The columns that it gives, in ascending order. They include all that ``access`` names.
+    /// The columns to return, in ascending order. They include all columns that ``access`` names.
     let columns: [Int]
     /// The columns by which rows can be found.
     package let key: [Int]
     package let access: RowAccess
 
-    /// A shard with no more slots is read whole, because an index would spare nothing.
+    /// A shard with at most this many slots is read whole, because an index would save nothing.
     static let fewSlots: Int32 = 64
     /// The most keys that are looked up in rows on disk.
     static let coldKeysMax: Int = 64
     private static let partsMax: Int = 128
 
-    /// If the first rows of several values are wanted, as for the newest tasks of a user's projects: one read for each value.
-    /// nil unless the index gives the order within each value, and that spares rows.
+    /// Splits a read of the first rows for several values, such as the newest tasks of a user's projects, into one read
+    /// for each value. Returns nil unless the index gives the order within each value, and the split saves rows.
     fileprivate func partsInOrder(of scan: IndexScan, _ index: RowIndex) -> [ShardRead]? {
         guard let limit: Int = access.limit, let values: Column = scan.range?.values, values.count <= Self.partsMax,
             scan.slots(of: index, for: access, first: .max, most: min(values.count * limit, Delta.rowsMax)) == nil
@@ -61,7 +62,7 @@ package struct ShardRead: Sendable {
 }
 
 extension ShardRows {
-    /// The rows that a step wants, at the end of an epoch that was not forgotten. It takes little time in any case.
+    /// Answers a read as of the end of an epoch that was not forgotten. The work is bounded: a larger read is declined.
     package func rows(asOf epoch: Int64, for read: ShardRead) -> ShardRead.ReadOutcome {
         let own: [DataType] = types
         guard read.columns.allSatisfy({ $0 < own.count && own[$0] == read.access.types[$0] }) else { return .declined }

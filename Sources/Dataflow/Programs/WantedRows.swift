@@ -3,14 +3,14 @@
 struct WantedRows: Sendable {
     /// The ranges, by column. The answer must have exactly the rows within these ranges.
     var ranges: [Int: ColumnRange] = [:]
-    /// Rows outside of these may be left out, because a filter will drop them.
+    /// Rows outside these bounds may be left out, because a filter will drop them.
     var bounds: [RowBound] = []
     /// With a ``limit``, the rows after some point of this order may be left out. Rows that tie stay together.
     var order: [SortKey] = []
     /// How many rows of that order are worth reading at first.
     var limit: Int?
 
-    /// Whether no row can be among them.
+    /// Whether no row can meet the ranges.
     var isImpossible: Bool { ranges.values.contains { $0.values?.count == 0 } }
 
     /// Adds a range to what is known of a column.

@@ -1,5 +1,5 @@
-/// Makes a query's answer of its sorted rows: it applies OFFSET and LIMIT, repeats rows by their weights, and drops the columns
-/// that are only for ordering.
+/// Turns a query's sorted rows into its final answer. It applies OFFSET and LIMIT, repeats each row as often as its
+/// weight says, and drops the columns that were needed only for ordering.
 struct AnswerBuilder {
     private let plan: QueryPlan
     /// The rows that OFFSET has still to pass over.

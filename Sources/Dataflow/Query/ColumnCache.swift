@@ -1,10 +1,11 @@
 internal import Synchronization
 
-/// Columns of records that queries scan again and again, so that these are not decoded each time.
+/// Caches decoded columns of the log's records for queries that scan the same table again and again, so that the
+/// records are not decoded each time.
 ///
-/// It only uses memory that nobody else needs, and gives it back at once when somebody does.
+/// The cache uses only spare memory, and gives it back at once when it is needed elsewhere.
 package final class ColumnCache: Sendable {
-    /// Records of one table. Their rows never change.
+    /// A range of records of one table. Their rows never change.
     package struct Key: Hashable, Sendable {
         let source: OperatorID
         let partition: Int
@@ -39,7 +40,8 @@ package final class ColumnCache: Sendable {
             count += rows.count
         }
 
-        /// The rows at some places that pass a prefilter. Columns that are not `needed` are `unread`.
+        /// Returns the rows at some positions that pass a prefilter. Columns that are not `needed` get placeholders
+        /// from `unread`.
         package func rows(
             _ places: Range<Int>, needed: Set<Int>, _ prefilter: RowPrefilter, unread: inout [UnreadColumn]
         )
@@ -94,12 +96,12 @@ package final class ColumnCache: Sendable {
     }
 
     private let state: Mutex<State> = Mutex(State())
-    /// What nobody has read for so many sweeps goes.
+    /// An entry is dropped if it has not been read for this many sweeps.
     private static let lifetime: Int = 5
-    /// About what an entry takes besides its values.
+    /// The approximate size of an entry without its values.
     private static let entryBytes: Int = 256
 
-    /// Tells when a scan begins, by the cache's own count.
+    /// Notes that a scan begins, and returns the cache's logical time.
     package func beginScan() -> Int {
         state.withLock { state in
             state.time += 1
@@ -107,7 +109,8 @@ package final class ColumnCache: Sendable {
         }
     }
 
-    /// What it has of these columns. nil if the records were not scanned lately: then it is not worth keeping any.
+    /// Returns the cached columns among `columns`. Returns nil if the records were not scanned lately, in which case
+    /// caching them is not worthwhile.
     package func chunk(_ key: Key, columns: Set<Int>) -> Chunk? {
         state.withLock { state in
             guard var chunk: Chunk = state.entries[Name(key: key, column: nil)]?.chunk else { return nil }
@@ -122,8 +125,9 @@ package final class ColumnCache: Sendable {
         }
     }
 
-    /// Keeps a complete chunk, if it then has at most `limit` bytes. What was used since `began` stays: so a scan that is
-    /// too large keeps a part, instead of pushing out its own chunks.
+    /// Adds a complete chunk, as far as the cache stays within `limit` bytes. Entries used since `began` stay, so a
+    /// scan that is too large keeps a part instead of pushing out its own chunks. Returns whether sweeps must be
+    /// started.
     fileprivate func keep(_ chunk: Chunk, for key: Key, limit: Int, began: Int) -> Bool {
         state.withLock { state in
             for column in [nil] + chunk.stores.keys.map(Optional.some) {
@@ -140,7 +144,7 @@ package final class ColumnCache: Sendable {
         }
     }
 
-    /// Drops what is old. Returns whether anything is left.
+    /// Drops the entries that have not been used lately. Returns whether any entry is left.
     package func sweep() -> Bool {
         state.withLock { state in
             state.time += 1

@@ -1,3 +1,7 @@
+// Derives from a query's conditions which values each column can have, so that the query can read by key or by index
+// instead of scanning all rows. `RangeFinder` analyses the conditions, and its results are a `ColumnRange` for each
+// column and a `RowBound` for each comparison of several columns.
+
 /// The values of one column that a query's conditions allow. NULL is never among them.
 package struct ColumnRange: Sendable {
     package struct Bound: Sendable {
@@ -8,10 +12,10 @@ package struct ColumnRange: Sendable {
 
     package var low: Bound?
     package var high: Bound?
-    /// If it must have one of some values: these, ascending and each once.
+    /// The only allowed values, distinct and in ascending order. nil if any value between the bounds is allowed.
     package var values: Column?
 
-    /// Narrows it by `column symbol value`.
+    /// Narrows the range by the condition `column symbol value`.
     mutating func add(_ symbol: Substring, _ value: Column) {
         guard !value.isNull(0) else { return add(values: value) }
         if symbol == "=" { return add(values: value) }
@@ -19,7 +23,7 @@ package struct ColumnRange: Sendable {
         if symbol.first == ">" { raise(to: bound) } else { lower(to: bound) }
     }
 
-    /// Narrows it to those of these values that it has.
+    /// Narrows the range to those values of `column` that it contains.
     mutating func add(values column: Column) {
         if column.count == 1, contains(column, row: 0) {
             values = column
@@ -37,7 +41,7 @@ package struct ColumnRange: Sendable {
         high = Bound(value: column.row(Int(last)), isStrict: false)
     }
 
-    /// Narrows it to the values that another range has too.
+    /// Narrows the range to its intersection with another range.
     mutating func add(_ other: ColumnRange) {
         if let values: Column = other.values { add(values: values) }
         if let bound: Bound = other.low { raise(to: bound) }
@@ -70,18 +74,18 @@ struct RowBound: Sendable {
     var isStrict: Bool
 }
 
-/// Reads conditions for what they say about single columns. Rows outside the ranges fail the conditions. Rows inside
-/// may fail them too.
+/// Collects what a chain of filters and projections says about the columns of a relation. Pass each step to `filter` or
+/// `project`, in order. Rows outside the ranges fail the conditions. Rows inside may fail them too.
 struct RangeFinder {
     /// The ranges, by column of the relation.
     private(set) var ranges: [Int: ColumnRange] = [:]
     /// The comparisons of several columns at once, by columns of the relation.
     private(set) var bounds: [RowBound] = []
-    /// What `@@` asks of the words of columns.
+    /// The full-text searches (`@@`), by the key of the word index that could serve them.
     private(set) var searches: [SortKey: SearchQuery] = [:]
-    /// A condition is never true.
+    /// Whether some condition is never true, so that no row passes.
     private(set) var isEmpty: Bool = false
-    /// For each column that conditions can name, the column of the relation that it is.
+    /// For each column after the projections so far, the relation's column that it copies, or nil if it is computed.
     private(set) var origins: [Int?]
     private let types: [DataType]
 
@@ -144,7 +148,7 @@ struct RangeFinder {
         if ranges.values.contains(where: { $0.values?.count == 0 }) { isEmpty = true }
     }
 
-    /// A column of the relation must have one of these values.
+    /// Restricts a column of the relation to these values.
     mutating func limit(_ column: Int, to values: Column) {
         ranges[column, default: ColumnRange()].add(values: values)
         if ranges[column]?.values?.count == 0 { isEmpty = true }
@@ -158,7 +162,8 @@ struct RangeFinder {
         bounds.append(bound)
     }
 
-    /// A bound that all rows meet for which one of the alternatives is true. Each is a list of conditions.
+    /// Finds a bound that holds for every row that meets any of the alternatives. Each alternative is a list of
+    /// conditions.
     private func rowBound(_ alternatives: [[Expression]]) -> RowBound? {
         guard let head: [Expression] = alternatives.first, head.count == 1 else { return nil }
         if alternatives.count == 1, case .or(let inner) = head[0] { return rowBound(inner.map(\.conjuncts)) }
@@ -184,7 +189,8 @@ struct RangeFinder {
         return RowBound(fields: [field] + next.fields, isStrict: next.isStrict)
     }
 
-    /// Reads a comparison of a timestamp with a point in time, in a session whose zone is not UTC. No zone is a day away.
+    /// Handles a comparison of a `timestamp` column with a `timestamptz`, in a session whose zone is not UTC. No zone
+    /// differs from UTC by a whole day, so the range is the given time widened by one day.
     private mutating func filter(inZone condition: Expression) {
         guard case .call(let key, let operands, _) = condition, operands.count == 2 else { return }
         for side in 0...1 {
@@ -208,7 +214,7 @@ struct RangeFinder {
 
     private typealias Comparison = (column: Int, symbol: Substring, value: Column)
 
-    /// Each symbol, and the one that says the same of swapped operands.
+    /// Maps each comparison to the comparison that means the same with swapped operands.
     static let mirrored: [Substring: Substring] = ["=": "=", "<": ">", "<=": ">=", ">": "<", ">=": "<="]
 
     private func comparison(_ condition: Expression) -> Comparison? {
@@ -229,7 +235,7 @@ struct RangeFinder {
 
     private static let integers: [DataType] = [.smallint, .integer, .bigint]
 
-    /// The column of the relation that an operand is, also behind a cast that changes no value.
+    /// Returns the relation's column that an operand reads, directly or through a cast that changes no value.
     private func column(_ operand: Expression) -> Int? {
         if case .column(let index, _) = operand { return origins[index] }
         guard case .call(let key, let operands, let type) = operand, operands.count == 1,
@@ -239,7 +245,7 @@ struct RangeFinder {
         return widens || own == .timestamp && type == .timestamptz ? origins[index] : nil
     }
 
-    /// Takes such a cast back. nil if a value does not fit.
+    /// Converts values to the column's own type, which undoes such a cast. Returns nil if a value does not fit.
     private static func converted(_ values: Column, to type: DataType) -> Column? {
         guard values.type != type else { return values }
         if integers.contains(type), integers.contains(values.type) {

@@ -20,7 +20,7 @@ final class DiskSort {
     static let bytesMin: Int = 2 << 20
 
     private struct Run {
-        /// The places of the batches that are not read yet.
+        /// The byte ranges in the file of the batches that have not been read yet.
         var unread: ArraySlice<Range<Int>>
         var batches: [Delta] = []
         /// The rows of the first batch that have been passed on.
@@ -63,13 +63,13 @@ final class DiskSort {
     ///
     /// - Parameter hold: is told how much memory the merge takes, and may end it.
     func merge(hold: (Int) -> QueryError?, _ body: (SortedRows) throws(QueryError) -> Bool) throws(QueryError) {
-        // Copies of the last row so far. The next part may take them back, or have the copies that they take back.
+        // The copies of the last row so far are carried over, because the next part may have copies that cancel them.
         var carried: [Delta] = []
         while true {
             try readOn()
             let held: Int = runs.reduce(0) { $0 + $1.batches.reduce(0) { $0 + $1.byteCount } }
             if let error: QueryError = hold(3 * held) { throw error }
-            // No unread row comes before the last one that is here of its run.
+            // No unread row of a run comes before the last row of that run that is in memory.
             let bound: Delta? = runs.filter { !$0.unread.isEmpty }.compactMap(\.batches.last).min {
                 compare($0, $0.count - 1, toLastOf: $1) < 0
             }

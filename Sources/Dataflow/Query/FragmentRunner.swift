@@ -1,5 +1,5 @@
-/// Runs a ``QueryFragment`` over the rows of one relation where they are kept. The caller feeds the rows in parts, and
-/// takes the results.
+/// Runs a ``QueryFragment``, the part of a query that is pushed down to where a relation's rows are kept, such as
+/// filters and partial aggregates. The caller feeds the rows in parts, and takes the results.
 package final class FragmentRunner {
     private let fragment: QueryFragment
     /// The nodes that the worker runs, which are all except a top-n.
@@ -11,7 +11,7 @@ package final class FragmentRunner {
     private let isCancelled: () -> Bool
     private let visible: ((Delta) -> Delta)?
     private let wanted: ((Delta) -> Delta)?
-    /// Results that wait to be taken. Of a top-n, the rows that may be among the first.
+    /// The results that wait to be taken. For a top-n, these are the rows that may be among the first.
     private var kept: [Delta] = []
     private var (keptCount, keptBytes): (Int, Int) = (0, 0)
     /// If the fragment ends in a top-n, this drops rows that cannot be among the first. It uses the top-n's columns.
@@ -22,7 +22,7 @@ package final class FragmentRunner {
     /// How many rows have reached the top-n, or the end.
     package private(set) var passed: Int = 0
 
-    /// Groups that take more memory are passed on, and new ones begin.
+    /// When the groups take more memory than this, they are passed on, and new groups begin.
     private static let groupBytesMax: Int = 16 << 20
 
     /// `isCancelled` is asked before each batch and between the parts of long work. `reservation` counts large batches.
@@ -61,7 +61,7 @@ package final class FragmentRunner {
     /// Once a top-n has enough rows, the first sort key of its last row, as a column with one row.
     package var lastKey: Column? { firstRows.last.first?.value }
 
-    /// What the rows that are still to come must be like to count.
+    /// Returns a prefilter that drops the further rows that cannot be among the results.
     package func prefilter(_ access: RowAccess) -> RowPrefilter {
         guard fragment.isAnalyzed != true else { return RowPrefilter() }
         var prefilter: RowPrefilter = access.prefilter

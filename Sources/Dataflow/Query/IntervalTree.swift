@@ -1,4 +1,7 @@
-/// An interval includes its bounds. Each bound is a column of one row, or nil for none.
+// An interval tree, which finds all items whose intervals contain a given value. `ProbeIndex` uses it to find the
+// queries whose ranges a changed row falls into.
+
+/// An interval of a column's values, including its bounds. Each bound is a column of one row, or nil for no bound.
 struct ValueInterval {
     var low: Column?
     var high: Column?
@@ -70,7 +73,7 @@ struct IntervalTree<Item: AnyObject> {
         root = Self.joined(before, Self.split(rest) { $0.item === item }.after)
     }
 
-    /// Visits the items whose intervals have the value of this row. Without a column, that is NULL.
+    /// Visits the items whose intervals contain this row's value. Without a column, the value counts as NULL.
     func forEach(containing column: Column?, _ row: Int, _ visit: (Item) -> Void) {
         let values: Column? = column?.isNull(row) == false ? column : nil
         func reaches(_ interval: ValueInterval) -> Bool {

@@ -6,26 +6,26 @@
 package struct JoinLinks: Sendable {
     private typealias ColumnReference = (relation: RelationID, column: Int)
 
-    /// Columns of scans. Rows of `target` matter only if `source` has their value.
+    /// Pairs of scanned columns. A row of `target` matters only if some row of `source` has the same value.
     private var links: [(source: ColumnReference, target: ColumnReference)] = []
 
     /// Set if the answer has a limit, and its order begins with these columns of one scan.
     package private(set) var leader: (relation: RelationID, order: [SortKey])?
 
-    /// A relation with more rows says nothing about others.
+    /// A relation with more rows than this is not used to narrow other relations.
     private static let rowsMax: Int = 10_000
 
     package init() {}
 
-    /// - Parameter plan: what ``QueryPlan/split(_:)`` has left.
+    /// - Parameter plan: the rest of the plan, as ``QueryPlan/split(_:)`` returns it.
     package init(_ plan: QueryPlan) {
         // The rows of a transaction are added later, so its relations may have more values.
         guard plan.hidden == nil, plan.graph.nodes.count > 2 else { return }
         let nodes: [OperatorID: GraphNode] = Dictionary(plan.graph.nodes.map { ($0.id, $0) }) { first, _ in first }
         var readers: [OperatorID: Int] = [plan.output: 1]
         for input in plan.graph.nodes.flatMap(\.inputs) { readers[input, default: 0] += 1 }
-        /// The scan that a node's column comes from. For a target, leaving out its rows of a value must only take the
-        /// rows of that value from the node, and nothing from other nodes.
+        /// Traces a node's column back to the scan that it comes from. For a target, leaving out the scan's rows of a
+        /// value must remove only the rows of that value from the node, and nothing from other nodes.
         func trace(_ id: OperatorID, _ column: Int, isTarget: Bool) -> ColumnReference? {
             guard let node: GraphNode = nodes[id], !isTarget || readers[id] == 1 else { return nil }
             var (port, column): (Int, Int) = (0, column)
@@ -71,7 +71,8 @@ package struct JoinLinks: Sendable {
         }
     }
 
-    /// The fragment of a relation, narrowed by the results of others that were `read`. nil if these say nothing.
+    /// Narrows a relation's fragment by the results of the relations that were `read`. Returns nil if these do not
+    /// help.
     package func narrowed(_ fragment: QueryFragment, of id: RelationID, by read: [RelationID: [Delta]])
         -> QueryFragment?
     {
@@ -101,7 +102,8 @@ package struct JoinLinks: Sendable {
             .map(\.source.relation)
     }
 
-    /// Which of the relations to read next: one that is narrowed, or else the one that seems to give the fewest rows.
+    /// Chooses the relation to read next: a relation that can be narrowed, or else the relation that seems to give the
+    /// fewest rows.
     package func next(
         among ids: [RelationID], _ fragments: [RelationID: QueryFragment], read: [RelationID: [Delta]]
     ) -> Int {
@@ -118,7 +120,7 @@ package struct JoinLinks: Sendable {
 }
 
 extension QueryFragment {
-    /// The column of the relation that a column of the results is.
+    /// Returns the relation's column that a column of the results copies.
     fileprivate func source(of column: Int) -> Int? {
         var column: Int = column
         for node in isAnalyzed == true ? [] : nodes.reversed() {
@@ -145,7 +147,8 @@ extension Expression {
 }
 
 extension Datum {
-    /// A whole number in another width, and any other value as it is. nil for NULL, and if it does not fit.
+    /// Converts an integer to another width, and leaves other values as they are. Returns nil for NULL, and if the
+    /// integer does not fit.
     func integer(as type: DataType) -> Datum? {
         let number: Int64
         switch self {
@@ -164,7 +167,7 @@ extension Datum {
 }
 
 extension Column {
-    /// Whole numbers in another width. Those that do not fit become NULL.
+    /// Converts integers to another width. Values that do not fit become NULL.
     func integers(as other: DataType) -> Column {
         guard type != other else { return self }
         let builder = ColumnBuilder(type: other, capacity: count)

@@ -1,7 +1,8 @@
-/// A request for the row of a view that has a key. It needs no plan, and only the worker that owns the key.
+/// A point read: a request for the row of a view with a given key. It is quicker than a query, because it needs no
+/// plan, and only the worker that owns the key. ``ViewPartitioning`` below helps to find that worker.
 package struct LookUp: Sendable {
     package struct Value: Sendable {
-        /// nil for the key's column at the same place.
+        /// The name of the column, or nil for the key's column at the same position.
         var column: String?
         var text: String
         /// Whether the value was written as a number, which can be compared only with a column of numbers.
@@ -21,8 +22,8 @@ package struct LookUp: Sendable {
         (self.view, self.columns, self.values) = (view, columns, values)
     }
 
-    /// The values of the key in its order, and the columns to show. nil if anything is unusual or wrong: then a query
-    /// gives the answer, or the error.
+    /// Returns the values of the key in its order, and the columns to show. Returns nil if anything is unusual or
+    /// wrong. An ordinary query then gives the answer, or the error.
     package func resolve(_ relation: Relation) -> (key: [Datum], shown: [Int])? {
         guard relation.hasShards, !values.isEmpty, values.count == relation.key.count else {
             return nil
@@ -60,7 +61,7 @@ package struct LookUp: Sendable {
     }
 }
 
-/// Tells the vnodes in which the rows of views lie, as far as their keys say.
+/// Finds from a row's key the vnode in which the row of a view lies. A vnode is a range of hashes that one worker owns.
 package struct ViewPartitioning {
     private var places = RowDistribution()
 

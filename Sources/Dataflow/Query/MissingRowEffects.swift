@@ -4,7 +4,7 @@ package struct MissingRowEffects {
     /// The relations in which a missing row can let a wrong row through: the query shows rows that have no partner there, or
     /// tests an aggregate of them, as `HAVING` and `EXCEPT` do.
     package private(set) var negated: Set<RelationID> = []
-    /// The relations whose rows it aggregates or ranks.
+    /// The relations whose rows the query aggregates or ranks.
     package private(set) var counted: Set<RelationID> = []
 
     package init(of plan: QueryPlan) {

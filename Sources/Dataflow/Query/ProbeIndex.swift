@@ -1,13 +1,15 @@
-/// Finds the readers whose probes (``ShardProbe``) cover the changed rows of one relation. The search takes no longer
-/// when many unaffected readers exist.
+/// Finds the queries whose answers a change to one relation can affect. Each such *reader* registers *probes*
+/// (``ShardProbe``), which describe the rows that it has asked for. The search takes no longer when many unaffected
+/// readers exist.
 ///
-/// A probe is found by the hash of the values that it names, and among those with equal values by the bounds of one column.
+/// A probe is found by the hash of the values that it names, and among probes with equal values by the bounds of one
+/// column.
 package final class ProbeIndex<Reader: AnyObject> {
     /// One probe of one reader. Give it back to ``ProbeIndex/remove(_:)`` before the reader is released.
     package final class ListedProbe {
         fileprivate unowned let reader: Reader
         package let probe: ShardProbe
-        /// nil if it covers all rows.
+        /// The columns by which the probe is found, or nil if it covers all rows.
         fileprivate let shape: ProbeShape?
         fileprivate let hashes: [UInt64]
 
@@ -44,12 +46,12 @@ package final class ProbeIndex<Reader: AnyObject> {
 
     /// The probes of one shape that name the same values.
     private struct ProbeBucket {
-        /// Most buckets have only these, which take less memory than the nodes of a tree.
+        /// The first few probes. Most buckets have no others, and an array takes less memory than the nodes of a tree.
         var first: [ListedProbe] = []
         var others: IntervalTree<ListedProbe> = IntervalTree()
     }
 
-    /// A longer list of values is found by its bounds.
+    /// A list with more values than this is found by its bounds.
     private static var valuesMax: Int { 10_001 }
     private static var firstProbesMax: Int { 8 }
 
@@ -133,7 +135,7 @@ package final class ProbeIndex<Reader: AnyObject> {
 }
 
 extension ShardProbe {
-    /// The values that covered rows can have in a column. Without a column, it has everything.
+    /// The values that covered rows can have in a column. Without a column, the interval contains all values.
     fileprivate func interval(_ column: Int?) -> ValueInterval {
         let range: ColumnRange? = column.flatMap { ranges[$0] }
         var interval = ValueInterval(low: range?.low?.value, high: range?.high?.value, hasNull: range == nil)

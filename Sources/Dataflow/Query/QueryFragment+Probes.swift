@@ -1,10 +1,15 @@
+// Works out which rows of a relation a part of a query (a `QueryFragment`) depends on, and describes them as
+// `ShardProbe`s. The query's answer stays valid until a row changes that one of its probes covers.
+
 extension QueryFragment {
-    /// A condition with more alternatives counts as if it asked for all rows that the other conditions leave.
+    /// The most operands of an OR that get probes of their own. A longer OR is ignored, so its probe covers all rows
+    /// that the other conditions allow.
     private static let alternativesMax: Int = 16
 
-    /// The rows of the relation that can change what this fragment gives. There are none if its conditions are never true.
+    /// Describes the relation's rows that can change the fragment's results. The list is empty if its conditions are
+    /// never true.
     ///
-    /// - Parameter results: what the fragment has given. If it wants the first rows of an order, later ones do not matter.
+    /// - Parameter results: the fragment's results. If it wants the first rows of an order, later rows do not matter.
     package func probes(of relation: RelationID, results: [Delta] = []) -> [ShardProbe] {
         alternatives.compactMap { fragment in
             let access = RowAccess(fragment, key: [])

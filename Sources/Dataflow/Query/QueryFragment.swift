@@ -1,22 +1,22 @@
-/// The part of a query that can process the rows of one relation one by one. It runs on all workers at once, where the
-/// rows are kept, so that only its results travel: the columns that are read, the sums of groups, the first rows of an
-/// order.
+/// The part of a query that is pushed down to the workers that keep a relation's rows. It runs on all of them at once,
+/// so that only its results travel: the columns that are read, the sums of groups, or the first rows of an order.
+/// ``QueryPlan/split(_:)`` below cuts such fragments out of a plan.
 package struct QueryFragment: Hashable, Sendable, Codable {
     /// The scan, then nodes that each have one input: the node before. Only the last may be an aggregate or a top-n.
     package var nodes: [GraphNode]
     /// Rows that the query does not see. nil for none.
     package var hidden: HiddenKeys?
-    /// If only the rows with these values in some columns count. They are a key, or one column.
+    /// If set, only the rows with these values count. The values are of a key, or of one column.
     package var wanted: HiddenKeys?
     /// The orders of the relation's indexes. nil for none.
     package var indexes: [[SortKey]]?
-    /// Whether its result is all the rows that it has looked at. nil for no.
+    /// Whether the fragment returns all rows that it has looked at, for `EXPLAIN ANALYZE`. nil means false.
     package var isAnalyzed: Bool?
-    /// Whether a shard gives only some rows, each with the number of rows that it stands for. nil for no.
+    /// Whether a shard returns only a sample, each row with the number of rows that it stands for. nil means false.
     package var isSample: Bool?
     /// See ``QueryPlan/shares``.
     package var shares: [RoleShare]?
-    /// If only these rows count.
+    /// If set, only the rows of these vnodes count.
     package var vnodes: VNodeRows?
 
     /// The most rows for which each worker finds the first rows of an order itself.
@@ -51,7 +51,7 @@ package struct QueryFragment: Hashable, Sendable, Codable {
         return hasGroups ? [] : finder.sources(of: order)
     }
 
-    /// Whether the rows that come of each partition are in this order already.
+    /// Whether the results of each of the table's partitions are in this order already.
     package func followsArrival(_ order: [SortKey], in table: TableSchema) -> Bool {
         let (partition, offset): (Int, Int) = (table.columns.count, table.columns.count + 1)
         for key in sources(of: order) where key.column != partition {
@@ -61,7 +61,7 @@ package struct QueryFragment: Hashable, Sendable, Codable {
         return false
     }
 
-    /// One that gives some columns of at most `limit` rows of each place.
+    /// Creates a fragment that returns some columns of at most `limit` rows, wherever it runs.
     package static func columns(_ columns: [Int], of types: [DataType], limit: Int) -> QueryFragment {
         let list: [Expression] = columns.map { .column($0, type: types[$0]) }
         let order: [SortKey] = list.indices.map { SortKey(column: $0, descending: false, nullsFirst: false) }
@@ -99,8 +99,8 @@ package struct QueryFragment: Hashable, Sendable, Codable {
 }
 
 extension QueryPlan {
-    /// Whether the plan reads nothing of the relation but the row with this key, and works out nothing from it. Then it
-    /// takes no time.
+    /// Whether the plan only reads the relation's row with this key, and computes nothing from it. Such a query is very
+    /// quick.
     package func findsRow(in relation: RelationID, key: [Int]) -> Bool {
         guard let fragment = split({ $0 == relation }).fragments[relation], fragment.values(of: key) != nil,
             !key.contains(where: { fragment.nodes[0].types[$0].hasSeveralEncodings })
@@ -140,7 +140,7 @@ extension QueryPlan {
             var end = chain[chain.count - 1]
             let ids: (OperatorID, OperatorID) = (OperatorID(lastID + 1), OperatorID(lastID + 2))
             lastID += 2
-            // What takes the place of the chain's end, and of the node behind it.
+            // The replacements for the chain's nodes, and for the node after the chain.
             var made: [OperatorID: [GraphNode]] = Dictionary(uniqueKeysWithValues: chain.map { ($0.id, []) })
             let last: OperatorID = end.id
             if next.count == 1, let split: SplitAggregate = SplitAggregate(next[0], inputTypes: end.types, ids: ids) {

@@ -1,16 +1,17 @@
-/// Finds the rows that a policy such as `owner = current_user OR project IN (SELECT …)` can let through.
-///
-/// Its plan joins the sub-query's rows from the left, and then tests the joined columns. So a row passes only if it has a
-/// partner there, or if the test holds with NULL in these columns.
+// Narrows down which rows a query depends on when it has a row policy such as `owner = current_user OR project IN
+// (SELECT …)`. The result is a list of `ShardProbe`s, so that changes to other rows need not concern the query. The
+// plan joins the sub-query's rows with a left join, and then tests the joined columns. So a row passes only if it has a
+// partner there, or if the test holds with NULL in these columns.
+
 extension QueryPlan {
-    /// nil unless the plan begins in that way.
+    /// Returns the probes of `relation`, or nil unless the plan begins with such left joins.
     ///
     /// - Parameter known: the rows of the other scans.
     func probes(of relation: RelationID, besideLeftJoinsWith known: [RelationID: [Delta]]) -> [ShardProbe]? {
         guard let scan: GraphNode = graph.nodes.first(where: { $0.kind == .scan(relation: relation) }) else {
             return nil
         }
-        // For a row without partners: what the columns of `last` are, and the conditions so far.
+        // `columns` and `conditions` describe the node `last` for a row that has no partners.
         var columns: [Expression] = scan.types.indices.map { .column($0, type: scan.types[$0]) }
         var conditions: [Expression] = []
         var partners: [(column: Int, values: Column, conditions: [Expression])] = []

@@ -1,11 +1,14 @@
-/// The rows of a WITH RECURSIVE in a query so far. Each has its place as a last column.
+// Evaluates `WITH RECURSIVE` in ad-hoc queries. The recursive step runs again and again on the rows of the previous
+// round, until it gives no new rows or the query's LIMIT is reached.
+
+/// Collects the rows of a recursion, round by round. Each row gets its sequence number as a last column.
 struct RecursionRounds {
     private(set) var all: [Delta] = []
     private(set) var count: Int = 0
     private(set) var bytes: Int = 0
     private let seen: KeyTable?
     private let name: RelationID
-    /// The query, if it shows only the first rows that come. It is tried whenever they have doubled.
+    /// Set if the query shows only the recursion's first rows. The query is then tried whenever the rows have doubled.
     private var first: (plan: QueryPlan, due: Int)?
 
     init(_ recursion: QueryPlan.Recursion, of query: QueryPlan) {

@@ -1,3 +1,6 @@
+// Runs ad-hoc queries. `QueryRunner` installs a query's plan on a temporary worker, feeds it the rows of the scanned
+// relations, and sorts the output into a `QueryResult`. So queries use the same operators as maintained views.
+
 /// Why a query has no answer.
 package struct QueryError: Error, Equatable, CustomStringConvertible {
     package var code: SQLState
@@ -19,7 +22,7 @@ package struct QueryResult: Sendable {
     package var columns: [ColumnSchema]
     /// All weights are +1. Each batch has at most ``Delta/rowsMax`` rows.
     package var batches: [Delta]
-    /// Has the batches instead, if the query was given a disk and its answer exceeds memory.
+    /// Replaces `batches` if the query was given a disk and its answer exceeds memory.
     package var onDisk: (file: RowFile, places: [Range<Int>])?
 
     package init(columns: [ColumnSchema], batches: [Delta]) {
@@ -32,7 +35,7 @@ package struct QueryResult: Sendable {
 
 /// Rows of a relation that a query takes a part at a time, because all of them may exceed memory.
 package protocol RowPages: Sendable {
-    /// More rows, in no order. nil after the last.
+    /// Returns more rows, in no order, or nil after the last.
     func next() async throws(QueryError) -> [Delta]?
 }
 
@@ -74,7 +77,7 @@ package struct QueryRunner {
         }
         worker.clock = clock
         var sort: DiskSort?
-        /// Moves the collected rows to disk if there is no room to sort them in memory, beside so many other bytes.
+        /// Moves the collected rows to disk if there is no room to sort them in memory, beside `bytes` of other data.
         func spillIfNeeded(beside bytes: Int, _ hold: (Int) -> QueryError?, _ isCancelled: () -> Bool)
             throws(QueryError)
         {
@@ -121,7 +124,7 @@ package struct QueryRunner {
             try sort.add(collector.take(), isCancelled: isCancelled)
             return try arrange(sort, on: disk, plan, isCancelled) { hold(given + $0) }
         }
-        // The rows in order are made beside those that were found.
+        // Sorting makes a second copy of the collected rows.
         if let error = hold(given + 2 * collector.bytes) { throw error }
         let found = collector.bytes
         var rows: [Delta] = collector.take()

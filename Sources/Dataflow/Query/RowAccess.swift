@@ -1,10 +1,10 @@
-/// Chooses the cheapest way to read the rows that a ``QueryFragment`` needs. Shards and `EXPLAIN` both use this type,
-/// so `EXPLAIN` shows what the shards do.
+/// Chooses the access path for reading a view or table in a query: by key, by index, or by a full scan. Both the shards
+/// (each worker's share of the rows) and `EXPLAIN` use this type, so `EXPLAIN` shows what the shards do.
 package struct RowAccess: Sendable {
     package enum Path: Sendable {
         /// The query wants no row.
         case nothing
-        /// The rows with these keys: one column for each of the key's.
+        /// The rows with these keys, which have one column for each column of the key.
         case keys([Column])
         case index(IndexScan)
         case all
@@ -22,8 +22,8 @@ package struct RowAccess: Sendable {
     let types: [DataType]
     fileprivate let searches: [SortKey: SearchQuery]
     package private(set) var path: Path = .all
-    /// An index that gives the wanted order, if that of ``path`` does not. It is the better way where the other one finds
-    /// many rows, as for a page of a large tenant.
+    /// An index that gives the wanted order, if the index of ``path`` does not. It is the better choice when the index
+    /// of ``path`` finds many rows, as for a page of a large tenant.
     package private(set) var orderedScan: IndexScan?
 
     /// The most keys that are looked up one by one.
@@ -114,7 +114,7 @@ package enum KeyOrderIndex: Sendable {
 }
 
 extension RangeFinder {
-    /// The first of these keys, as far as they are columns of the relation.
+    /// Translates the leading sort keys into columns of the relation, up to the first key that is computed.
     func sources(of keys: [SortKey]) -> [SortKey] {
         keys.prefix { origins[$0.column] != nil }.compactMap { key in
             origins[key.column].map { SortKey(column: $0, descending: key.descending, nullsFirst: key.nullsFirst) }
@@ -127,14 +127,15 @@ package struct IndexScan: Sendable {
     package let keys: [SortKey]
     /// The values of the first keys.
     private(set) var fixed: [Column] = []
-    /// What is known of the next key.
+    /// The range of the first key that is not fixed.
     private(set) var range: ColumnRange?
     private var search: SearchQuery?
-    /// How many keys behind the fixed ones give the query's order.
+    /// How many keys after the fixed keys give the query's order.
     private(set) var ordering: Int = 0
     private(set) var isReversed: Bool = false
 
-    /// A query that needs more rows of one shard reads them all. That is quicker, and lets the worker go on in between.
+    /// A query that needs more rows than this from one shard scans the shard. That is quicker, and lets the worker do
+    /// other work in between.
     package static let rowsMax: Int = 1 << 16
 
     /// nil if the index is of no use.
@@ -161,7 +162,8 @@ package struct IndexScan: Sendable {
         guard worth > 0 else { return nil }
     }
 
-    /// Where a comparison of rows lets the scan begin, or end, in the index's order. nil if it says nothing about that.
+    /// Returns where a comparison of rows lets the scan begin, or end, in the index's order. Returns nil if the
+    /// comparison does not limit that end.
     private func end(isStart: Bool, by bound: RowBound, _ ranges: [Int: ColumnRange]) -> RowIndex.End? {
         // A field decides nothing if all rows have its value.
         let fields: ArraySlice<RowBound.ComparedColumn> = bound.fields.drop { field in

@@ -1,12 +1,13 @@
-/// A query whose rows each come from one row of a relation, once the results of its sub-queries are known.
+/// A query that can be kept up to date without any state, because each of its rows comes from one row of a relation,
+/// once the results of its sub-queries are known. Filters, projections and most row policies are of this kind.
 ///
-/// Applied to the changes of that relation, it gives the changes of its own rows. So nobody has to keep these rows.
+/// Applied to the changes of that relation, the query gives the changes of its own answer.
 package struct RowByRowQuery: Sendable {
     package let relation: RelationID
     /// The sub-queries, such as those of policies, under the names by which ``known`` has their rows.
     package let parts: [RelationID: QueryPlan.Part]
     package var known: [RelationID: [Delta]] = [:]
-    /// What is left of the plan without the parts.
+    /// The plan without the sub-queries in ``parts``.
     private let plan: QueryPlan
     /// Set if the query shows all rows, and only chooses these columns.
     private let chosen: [Int]?
@@ -62,7 +63,7 @@ package struct RowByRowQuery: Sendable {
 
     package var knownBytes: Int { known.values.joined().reduce(0) { $0 + $1.byteCount } }
 
-    /// Whether these results of the parts are the ones that it has.
+    /// Whether these results of the sub-queries equal the results in ``known``.
     package func knows(_ results: [RelationID: [Delta]]) -> Bool {
         parts.allSatisfy { name, part in
             let difference: [Delta] = (known[name] ?? []).map { $0.negated() } + (results[name] ?? [])
@@ -72,7 +73,7 @@ package struct RowByRowQuery: Sendable {
         }
     }
 
-    /// What the query makes of rows or changes of the relation. The results may cancel each other.
+    /// Applies the query to rows or changes of the relation. The results may cancel each other.
     package func apply(_ rows: Delta) throws(QueryError) -> [Delta] {
         if let chosen {
             return [Delta(columns: chosen.map { rows.columns[$0] }, weights: rows.weights, count: rows.count)]
@@ -88,14 +89,15 @@ package struct RowByRowQuery: Sendable {
             + results(of: rows.kept { rows.weight(at: $0) > 0 })
     }
 
-    /// The rows of the relation that it can show.
+    /// Describes the rows of the relation that the query can show.
     package var probes: [ShardProbe] {
         let alternatives: [ShardProbe]? = plan.probes(of: relation, besideLeftJoinsWith: known)
         if let alternatives, alternatives.allSatisfy({ !$0.lists.isEmpty }) { return alternatives }
         return narrowedFragment?.probes(of: relation) ?? [ShardProbe(relation)]
     }
 
-    /// What shards run to find at least the rows that it shows, by a key or by one of these indexes. nil for all rows.
+    /// Returns a fragment with which shards find at least the rows that the query shows, by a key or by one of these
+    /// indexes. Returns nil if all rows must be read.
     package func fragment(indexes: [[SortKey]]) -> QueryFragment? {
         guard chosen == nil, let first: QueryFragment = narrowedFragment else { return nil }
         var nodes: [GraphNode] = [first.nodes[0]]

@@ -1,16 +1,19 @@
-/// Collects the rows of a query's last node, and the first row error.
+/// Collects the output rows and the first row error of an ad-hoc query. A query runs on a temporary ``Worker``, and
+/// this object takes the place of the view that would normally receive the worker's output.
 final class RowCollector: OutputProvider, RowOutput {
     private(set) var rows: [Delta] = []
     private(set) var count = 0
     private(set) var bytes = 0
     var error: QueryError?
     private let types: [DataType]
-    /// The number of rows at which those that cancel each other are removed: a multiple of what was left the last time.
+    /// At this number of rows, rows that cancel each other are removed. It is a multiple of the rows left the last
+    /// time.
     private var consolidatesAt = 1 << 20
 
-    /// Whether a row that fails may be taken back. An outer join shows a row alone until its partner comes.
+    /// Whether a failed row may still be retracted. An outer join shows a row alone until its partner arrives.
     var takesErrorsBack: Bool = false
-    /// The weights of such errors, by the bytes of code and message, and the order in which they came.
+    /// The errors that may still be retracted, by the bytes of code and message, with their weights and their order of
+    /// arrival.
     private var pending: [[UInt8]: (error: QueryError, weight: Int64, place: Int)] = [:]
     private var errorCount: Int = 0
     private(set) var errorBytes: Int = 0

@@ -1,10 +1,10 @@
 internal import Glibc
 internal import Synchronization
 
-/// Batches of a query's rows in a file without a name, for a sort or an answer that exceeds memory.
+/// A temporary file of row batches, for a query whose sort or answer exceeds memory. The file has no name.
 ///
-/// These files do not count against the budget of state, so no query can stop a view. Together they take at most half of the
-/// disk's spare room. One thread appends, and any thread may read afterwards.
+/// These files do not count against the budget of state, so no query can stop a view. Together they take at most half
+/// of the disk's spare room. One thread appends, and any thread may read afterwards.
 package final class RowFile: Sendable {
     private let descriptor: Int32
     private let disk: ColdDisk

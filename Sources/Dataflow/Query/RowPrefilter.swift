@@ -1,9 +1,9 @@
-/// Leaves out rows that a query cannot show, by looking at single columns. The other columns are then read only for the
-/// rows that are left.
+/// Speeds up a query's scan by testing single columns against the query's ranges before whole rows are read. The other
+/// columns are then read only for the rows that pass.
 package struct RowPrefilter: Sendable {
-    /// The cheapest and narrowest first.
+    /// The ranges to test, with the cheapest and narrowest first.
     private var ranges: [(column: Int, range: ColumnRange)] = []
-    /// If only the first rows of an order count: the last one of those so far, as far as its keys are columns.
+    /// If only the first rows of an order count, the sort keys of the last such row so far, as far as they are columns.
     var last: [(key: SortKey, value: Column)] = []
 
     package init() {}
@@ -22,7 +22,7 @@ package struct RowPrefilter: Sendable {
         }
     }
 
-    /// A first choice among neighbouring rows, by one column. `place` says where a column is kept.
+    /// Preselects among consecutive rows by testing one column in its store. `place` says where a column is kept.
     func candidates(_ rows: Range<Int32>, _ place: (Int) -> (store: RowStore, column: Int)?) -> [Int32] {
         var found: [Int32]?
         if let (key, value) = last.first, !value.isNull(0), let (store, column) = place(key.column) {
@@ -57,7 +57,7 @@ package struct RowPrefilter: Sendable {
             let column: Column = rows.withUnsafeBufferPointer { read(key.column, $0) }
             let before: Int8 = key.descending ? 1 : -1
             let orders: [Int8] = column.orders(to: value, null: key.nullsFirst ? before : -before)
-            // Nearly always, all rows come too late.
+            // Nearly always, all rows sort after the last wanted row.
             guard orders.reduce(Int8(0), { $0 | ($1 != -before ? 1 : 0) }) != 0 else { return earlier }
             earlier += Self.select(rows, orders, in: before...before)
             rows = Self.select(rows, orders, in: 0...0)
@@ -91,8 +91,8 @@ package struct RowPrefilter: Sendable {
 }
 
 extension Column {
-    /// For each row −1, 0 or 1, as it is less than the only row of `value`, equal or greater. `null` is the result for
-    /// NULL and any other value.
+    /// Compares each row with the only row of `value`, and gives −1, 0 or 1. `null` is the result of comparing NULL
+    /// with any other value.
     fileprivate func orders(to value: Column, null: Int8) -> [Int8] {
         guard !value.isNull(0) else { return (0..<count).map { isNull($0) ? 0 : -null } }
         return [Int8](unsafeUninitializedCapacity: count) { out, total in

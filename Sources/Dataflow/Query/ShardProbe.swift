@@ -4,9 +4,11 @@
 /// (``covers(_:row:)``).
 package struct ShardProbe: Sendable {
     package let relation: RelationID
-    /// What the rows must be like, by column of the relation. If it is empty, the run has asked for any row.
+    /// The ranges that the rows must be in, by column of the relation. If there are none, the run has asked for any
+    /// row.
     package let ranges: [Int: ColumnRange]
-    /// If the run has asked only for the first rows of an order: the keys of the last one, as columns of one row.
+    /// If the run has asked only for the first rows of an order, the sort keys of the last such row, as columns of one
+    /// row.
     package let last: [(key: SortKey, value: Column)]
 
     package init(_ relation: RelationID, ranges: [Int: ColumnRange] = [:], last: [(key: SortKey, value: Column)] = []) {

@@ -5,10 +5,10 @@ internal import Glibc
 package struct SortedRows {
     /// All rows, as they came.
     package let rows: Delta
-    /// Their numbers, in order.
+    /// The numbers of the rows, in sorted order.
     package let order: [Int32]
 
-    /// There must be rows. If `isCancelled` says so, the order is of no use.
+    /// Sorts the rows, of which there must be some. If `isCancelled` returns true, the order is incomplete.
     package init(_ deltas: [Delta], by orderBy: [SortKey], isCancelled: () -> Bool = { false }) {
         var weights: Column?
         if deltas.contains(where: { $0.weights != nil }) {

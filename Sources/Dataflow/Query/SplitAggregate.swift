@@ -5,9 +5,9 @@ struct SplitAggregate {
     /// The nodes that read the groups of ``partial``. The last node replaces the whole aggregate.
     let final: [GraphNode]
 
-    /// nil if a call must see all rows together, as a sum of doubles does, which is rounded only once.
+    /// Returns nil if a call must see all rows together, as a sum of doubles does, which is rounded only once.
     ///
-    /// - Parameter ids: two that no node has.
+    /// - Parameter ids: two unused identifiers for the new nodes.
     init?(_ node: GraphNode, inputTypes: [DataType], ids: (OperatorID, OperatorID)) {
         guard case .aggregate(let whole) = node.kind else { return nil }
         let width: Int = whole.groupBy.count

@@ -1,11 +1,12 @@
-/// Reads the few rows that a query needs in several steps, all of one epoch: the rounds of a recursion, the first rows of
-/// an order until a page is full, and each use of a relation that it names twice.
+/// Saves a query from reading whole relations, by fetching the few rows that it needs in several steps, all as of one
+/// epoch. That helps in three cases: the rounds of a recursion, a join that reads the first rows of an order until its
+/// page is full, and a relation that is used twice with different conditions.
 ///
 /// It gives up if the rows are many, or if anything fails. The query then runs in the ordinary way.
 package struct StepwiseQuery: Sendable {
-    /// The results of a fragment over all rows of a relation. nil if there is an error.
+    /// Runs a fragment over all rows of a relation, and returns its results, or nil after an error.
     package typealias Fetch = @Sendable (RelationID, QueryFragment) async -> [Delta]?
-    /// What is left of the query, and the rows of its scans.
+    /// The part of the query that remains to be run, and the rows of its scans.
     package typealias Rest = (plan: QueryPlan, rows: [RelationID: [Delta]])
 
     /// A plan in which each use of a relation has a scan with a name of its own.
@@ -37,7 +38,7 @@ package struct StepwiseQuery: Sendable {
             }
         }
 
-        /// The scan whose first rows give those of the answer, unless it is better to begin with another.
+        /// The scan whose first rows give the first rows of the answer. nil if it is better to begin with another scan.
         var leader: (relation: RelationID, order: [SortKey])? {
             guard let own = links.leader, fragments.count > 1, let fragment: QueryFragment = fragments[own.relation],
                 fragment.top == nil, !fragment.hasGroups, rest.limit ?? .max < QueryFragment.topMax - rest.offset,
@@ -46,8 +47,8 @@ package struct StepwiseQuery: Sendable {
             return own
         }
 
-        /// The scan to read before the leader, because only with its values an index gives the order. A policy's list
-        /// of tenants is one.
+        /// The scan to read before the leader, because an index gives the order only once this scan's values are known.
+        /// A policy's list of tenants is an example.
         var guide: RelationID? {
             guard let (id, order) = links.leader, let fragment: QueryFragment = fragments[id],
                 let column: Int = fragment.sources(of: order).first?.column
@@ -65,10 +66,10 @@ package struct StepwiseQuery: Sendable {
     private let main: Split
 
     private static let bytesMax: Int = 16 << 20
-    /// One run may look so often whether it is to stop. It does not have a thread of its own.
+    /// A run is given up after this many checks for cancellation, because it does not have a thread of its own.
     private static let looksMax: Int = 256
 
-    /// All relations that it scans must be in shards. nil if there is nothing to gain.
+    /// Returns nil if there is nothing to gain. All relations that the query scans must be kept in shards.
     package init?(_ query: QueryPlan, _ catalog: CatalogState) {
         let recursions: [QueryPlan.Recursion] = query.recursions ?? []
         guard !recursions.isEmpty || query.graph.nodes.contains(where: { $0.inputs.count > 1 }), query.hidden == nil,
@@ -139,7 +140,8 @@ package struct StepwiseQuery: Sendable {
         return nil
     }
 
-    /// Rows that tie with the one at this place may have been left out where they are. So none of them counts.
+    /// Returns the rows before position `place`, without its ties. Other rows that tie with it may not have been
+    /// fetched.
     private static func rows(_ rows: [Delta], before place: Int, by order: [SortKey]) -> [Delta] {
         let first: Delta = SortedRows(rows, by: order)[0..<place + 1]
         let keys: [Column] = order.map { first.columns[$0.column] }
@@ -206,14 +208,15 @@ extension QueryFragment {
 }
 
 extension QueryPlan {
-    /// Whether it can run twice, and nobody notices.
+    /// Whether the plan can safely run twice, because it has no side effects and no volatile or plug-in calls.
     var isPlain: Bool {
         graph.nodes.allSatisfy { node in
             node.pluginKeys.isEmpty && !node.kind.expressions.contains { $0.isVolatile || $0.callsSystem || $0.sleeps }
         }
     }
 
-    /// Copies each scan, with the filters and projections behind it, for each reader. Returns the relation of each new name.
+    /// Copies each scan, with the filters and projections after it, for each reader. Returns the relation of each new
+    /// name.
     fileprivate mutating func separateScans(_ isKept: (RelationID) -> Bool) -> [RelationID: RelationID] {
         var chains: [OperatorID: [GraphNode]] = [:]
         var names: [RelationID: RelationID] = [:]
@@ -225,7 +228,7 @@ extension QueryPlan {
             for var node in chain {
                 node.inputs = node.inputs.map { _ in nodes[nodes.count - 1].id }
                 last += 1
-                // EXPLAIN knows the first copy.
+                // The first copy keeps the node's identifier, by which EXPLAIN knows it.
                 if !copied.insert(node.id).inserted { node.id = OperatorID(last) }
                 if case .scan(let relation) = node.kind {
                     names[RelationID("? \(last)")] = relation

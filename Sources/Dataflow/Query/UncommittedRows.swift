@@ -1,4 +1,5 @@
-/// What a transaction has written to a table and not committed. Its queries see the table with these changes.
+/// The rows that an open transaction has written to a table. The transaction's own queries must see the table with
+/// these changes, so this type adds the new rows and hides the committed rows that they replace.
 package struct UncommittedRows: Sendable {
     private let key: [Int]
     private let types: [DataType]
@@ -14,7 +15,8 @@ package struct UncommittedRows: Sendable {
         (self.changes, self.replacesAll) = (changes, replacesAll)
     }
 
-    /// The rows that the changes leave, and the committed ones that they replace. With `values`, only those of that key.
+    /// Returns the rows that remain after the changes, and the keys of the committed rows that they replace. With
+    /// `values`, only that key is considered.
     package func resolved(key values: [Column]? = nil) -> (rows: [Delta], hidden: HiddenKeys?) {
         guard !key.isEmpty else { return (changes, nil) }
         let changes: [Delta] =
@@ -37,7 +39,7 @@ package struct UncommittedRows: Sendable {
 extension UncommittedRows {
     package typealias Resolved = (rows: [Delta], hidden: HiddenKeys?)
 
-    /// What a plan sees of the changes of its transaction. It learns which committed rows it must not see.
+    /// Resolves a transaction's changes for a plan, and notes in the plan which committed rows it must not see.
     package static func resolved(_ own: [RelationID: UncommittedRows], for plan: inout QueryPlan) -> [RelationID:
         Resolved]
     {
@@ -69,7 +71,7 @@ extension HiddenKeys {
         self.init(columns: columns, keys: bytes)
     }
 
-    /// What ``init(_:of:)`` was given, with each key once. nil if the bytes are something else.
+    /// The keys that ``init(_:of:)`` was given, each once. nil if the bytes are malformed.
     var decoded: [Column]? {
         let batches: [Delta]
         do throws(DeltaCodecError) { batches = try DeltaCodec.decodeAll(keys) } catch { return nil }

@@ -5,10 +5,10 @@ package struct CarriedRows {
     private let successor: UpsertOperator
     private let plan: Inheritance.Rows
     private let own: [Bool]
-    /// Takes them from the snapshot.
+    /// The table that receives the previous version's rows from the snapshot.
     package let table: StateTable
 
-    /// Whether the key has other types now. Then a row of any former worker may be this one's.
+    /// Whether the key has other types now. A row of any former worker may then belong to this worker.
     package var moves: Bool { plan.key.map { plan.types[$0] } != successor.keys.encoder.types }
 
     /// nil if the worker has no such upsert operator.

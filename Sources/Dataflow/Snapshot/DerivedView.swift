@@ -1,20 +1,21 @@
 /// A view whose rows follow from the groups of an aggregate or the rows of a top-n, by filters and projections alone.
 ///
-/// Snapshots leave its rows out, which halves them. A start makes the rows again while it reads that operator's.
+/// Snapshots leave the rows of such a view out, which halves their size. A restart computes the rows again while it
+/// reads the state of that operator.
 ///
 /// What counts as derived is part of the snapshots' format: later releases may add cases, but must not take any away.
 package struct DerivedView {
     package let id: RelationID
-    /// The operator, and the name of its table.
+    /// The operator that the view is derived from. `source` is the name of that operator's table.
     let node: OperatorID
     package var source: String { "\(node.rawValue).0" }
     fileprivate let origin: Operator
     fileprivate let steps: [Operator]
-    /// Each group has a row, unless it has an error.
+    /// Whether no filter lies in between, so that each group without an error has a row in the view.
     fileprivate let keepsAll: Bool
 
-    /// From now on, `table` gets what comes of all rows that the operator reads, by way of `thread`. Unless it
-    /// `isInherited`, it also gets the rows that the operator shows now.
+    /// From now on, `table` gets the view's rows for all state that the operator reads, by way of `thread`. Unless the
+    /// table `isInherited`, it also gets the rows that the operator shows now.
     fileprivate func fill(_ table: StateTable, isInherited: Bool, on thread: SecondThread) {
         let aggregate = keepsAll && !isInherited ? origin as? AggregateOperator : nil
         func put(_ rows: Delta) {

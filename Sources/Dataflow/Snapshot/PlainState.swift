@@ -19,7 +19,7 @@ struct PlainState {
         return Column(type: .bytea, count: slots.count, validity: nil, values: offsets, bytes: bytes)
     }
 
-    /// Takes such a column back. false if its values have another length.
+    /// Copies such a column back into the arrays. Returns false if its values have another length.
     static func read(_ column: Column, into slots: UnsafeBufferPointer<Int32>, of arrays: [PlainState]) -> Bool {
         let width = arrays.reduce(0) { $0 + $1.size }
         return column.withText { offsets, bytes in

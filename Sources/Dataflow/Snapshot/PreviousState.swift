@@ -1,17 +1,19 @@
-/// Carries the state of an operator or a view from a snapshot of its previous version into the new version.
+/// Carries the state of an operator or a view from a snapshot of its previous version into the new version, so that a
+/// changed view need not replay the log.
 ///
-/// The snapshot is loaded into a copy of the former operator first, because only that can tell which rows of older files still count.
+/// The snapshot is loaded into a copy of the former operator first, because only that operator can tell which rows of
+/// older files still count.
 package struct PreviousState {
     /// The tables that take the snapshot's rows.
     package let tables: [StateTable]
     /// Whether each worker must load the rows of all former workers.
     package let needsAllRows: Bool
-    /// Converts what the tables have got.
+    /// Converts the loaded rows, and gives them to the new version.
     package let handOver: () throws(StateError) -> Void
 }
 
 extension Worker {
-    /// For ``StateConversion/Step/groups(_:calls:)``.
+    /// Prepares to convert the groups of a former aggregate; see ``StateConversion/Step/groups(_:calls:)``.
     package func formerGroups(
         _ former: StateConversion.PreviousOperator, calls: [StateConversion.CallSource], for id: OperatorID
     )
@@ -86,7 +88,7 @@ extension Worker {
         }
     }
 
-    /// For ``StateConversion/Step/refill(port:from:)``.
+    /// Fills a table with the rows of an upstream operator; see ``StateConversion/Step/refill(port:from:)``.
     package func refill(_ target: StateTable, port: Int, of id: OperatorID, from source: OperatorID) throws(StateError)
     {
         guard target.needsRows else { return }
@@ -165,7 +167,7 @@ extension [GraphNode] {
 }
 
 extension AggregateState {
-    /// Gives empty slots what another state of the same kind has in `old`.
+    /// Copies the `old` slots of another state of the same kind into these empty slots.
     func copy(_ old: [Int32], of other: AggregateState, into slots: [Int32]) {
         old.withUnsafeBufferPointer { old in
             guard let kept = other as? RowsState else {

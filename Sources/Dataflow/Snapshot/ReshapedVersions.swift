@@ -1,4 +1,6 @@
-/// Carries the state of a ``VersionsOperator`` from a snapshot into a successor whose table has other columns.
+/// Restores the state of a ``VersionsOperator``, which tracks the history of a table's rows for temporal joins, after
+/// the table's columns have changed. The snapshot has the state of the *equivalent*, the same operator over the table's
+/// former version. This type loads that state and maps its rows to the new columns.
 package struct ReshapedVersions {
     private let plan: EquivalenceTerms.Reshaping
     private let successor: StateTable
@@ -17,7 +19,7 @@ package struct ReshapedVersions {
         self.table = table
     }
 
-    /// Gives the successor what ``table`` has got.
+    /// Converts the rows that ``table`` has received, and gives them to the new operator.
     package func handOver() throws(StateError) {
         var failure: StateError?
         table.forEachList { list, rows in

@@ -8,19 +8,19 @@ final class RowJournal {
     typealias Changes = (list: Int, rows: Delta, slots: [Int32])
 
     var keys: KeyTable
-    /// Keys with more rows are large. Snapshots set it.
+    /// A key with more rows than this is large. Each snapshot sets the value.
     private(set) var largeRows: Int = .max
     /// Whether the journal's operator holds the large keys of a ``ColdOperator``, which copies all changes to disk.
     var isResident: Bool = false
-    /// Takes those. It is set except when rows come from the disk.
+    /// Receives the changes that are copied to disk. It is set except while rows are loaded from the disk.
     var copy: ((_ list: Int, Delta) -> Void)?
     private var changes: [Changes] = []
     /// The gathered rows of each list.
     private var gathered: [Gathered?] = []
-    /// A bit for each slot that is in it.
+    /// A bit for each slot whose key is in the journal.
     private var slots: [UInt64] = []
     private var rowCount: Int = 0
-    /// The most rows that any list has had meanwhile.
+    /// The most rows that any list has had since the journal was last emptied.
     private var stateRows: Int = 0
     private(set) var byteCount: Int = 0
 
@@ -58,10 +58,10 @@ final class RowJournal {
 
     var isCopying: Bool { copy != nil }
 
-    /// false if it takes no key now.
+    /// Whether the journal accepts any key now.
     var isOpen: Bool { isCopying || largeRows < .max && keys.isTracked }
 
-    /// A key changes. If this returns true, the change must be added.
+    /// Notes that a key changes. If this returns true, the caller must add the changed rows to the journal.
     @inline(__always)
     func takes(_ slot: Int32, rows: @autoclosure () -> Int) -> Bool {
         if isCopying { return true }
@@ -82,7 +82,7 @@ final class RowJournal {
         Int(slot) >> 6 < slots.count && slots[Int(slot) >> 6] >> UInt64(slot & 63) & 1 != 0
     }
 
-    /// - Parameter slots: those of the rows' keys.
+    /// - Parameter slots: the slots of the rows' keys.
     func add(_ rows: Delta, list: Int = 0, slots: some Collection<Int32>, stateRows: Int = 0) {
         if let copy { return copy(list, rows) }
         rowCount += rows.count
@@ -138,16 +138,16 @@ final class RowJournal {
 }
 
 extension RowJournal {
-    /// Changes by the numbers of their rows, on their way into the journal. The rows must stay until ``flush()``.
+    /// Buffers changes as row numbers on their way into the journal. The rows must stay in the store until ``flush()``.
     final class Notes {
         let journal: RowJournal
         private let store: RowStore
-        /// Rows of a further list begin with the columns of their key.
+        /// Set if the rows are a further list of the table. Such rows begin with the columns of their key.
         private let list: Int?
         private var rows: [Int32] = []
         private var weights: [Int64] = []
         private var slots: [Int32] = []
-        /// A last column, if the rows have one that the store lacks.
+        /// The values of a last column, if the rows have a column that the store lacks.
         private var tallies: [Int64] = []
 
         init(_ journal: RowJournal, _ store: RowStore, list: Int? = nil) {

@@ -1,11 +1,12 @@
 internal import Threads
 
-/// Lets a worker use another core for a moment. The shared pool is too small for work that does not yield.
+/// Runs some of a worker's work on a temporary thread, so that it can use another core, for example while it loads a
+/// snapshot. Swift's shared pool of threads is too small for work that does not yield.
 package final class SecondThread {
     private var thread: SystemThread?
     private var waiting: [() -> Void] = []
     private var waitingBytes = 0
-    /// Jobs wait until they hold so many bytes. Those before them must be done by then.
+    /// Jobs are started once they hold this many bytes together. The jobs before them must finish first.
     private static let waitingBytesMax = 1 << 20
 
     package init() {}
@@ -33,7 +34,8 @@ package final class SecondThread {
         }
     }
 
-    /// Has a job done after those before it, while the caller goes on. It holds `bytes` until then.
+    /// Queues a job to run after the earlier jobs, while the caller goes on. The job holds `bytes` of memory until it
+    /// has run.
     package func add(bytes: Int, _ job: @escaping () -> Void) {
         waiting.append(job)
         waitingBytes += bytes

@@ -1,19 +1,20 @@
-/// Takes back what workers have written of their state, whatever their number was.
+/// Restores one worker's state from the files of a snapshot, which any number of former workers may have written.
 ///
-/// One former worker after the other, each from its newest file on: a key that a newer file has, or says is gone, is
-/// passed over in older ones. Changed rows of large keys wait until all files are read. Of each row ``StatePlacement`` says
-/// whether it is for this worker.
+/// Snapshots are incremental, so each former worker has several files. The loader reads one former worker after the
+/// other, each from its newest file on. A key that a newer file has, or says is gone, is skipped in older files.
+/// Changed rows of large keys wait until all files are read. ``StatePlacement`` says whether a row belongs to this
+/// worker.
 package final class StateLoader {
     private let worker: Int
     private let workerCount: Int
     private let owners: [Int32]
     private var entries: [String: Entry] = [:]
-    /// The former worker whose files are read, and whether this worker has the same vnodes as it had.
+    /// The former worker whose files are being read. `isSame` says whether all vnodes have the same owners as then.
     private var former = 0
     private var isSame = false
     private var placesAnew = false
     private var formerOwners: [Int32] = []
-    /// Asked between the parts of a long block.
+    /// Says whether to stop. It is asked between the parts of a long block.
     package var isOver: () -> Bool = { false }
     /// Set if the files have the rows of another version of a table. The loader then has only that one table.
     package var origins: ColumnOrigins?
@@ -21,27 +22,29 @@ package final class StateLoader {
     /// A table, and what has been read of it.
     private final class Entry {
         let table: StateTable
-        /// Keys with a mark from `first` on are of this former worker's files, those below `current` of newer ones.
+        /// Keys with a mark from `first` on come from this former worker's files, and those below `current` from newer
+        /// files.
         var (first, current) = (UInt32(0), UInt32(0))
-        /// Keys that newer files say are gone, and those that this one does.
+        /// The keys that newer files say are gone. `goneHere` has the keys that this file says are gone.
         var gone: KeyTable?
         var goneHere: [[Column]] = []
         /// For each vnode, whether newer files say that the whole vnode is gone. `leftHere` lists those that this file
         /// names.
         var left: [Bool]?
         var leftHere: [Int] = []
-        /// Older files do not count; nor do they once this one has been read.
+        /// Whether a newer file had the whole table, so that older files do not count. `isWholeHere` says so of this
+        /// file.
         var isWhole = false
         var isWholeHere = false
-        /// The changed rows of this file by list, and those that count of newer files.
+        /// The changed rows of this file, by list. `changed` has the changes of newer files that still count.
         var changedHere: [Int: [Delta]] = [:]
         var changed: [[Int: [Delta]]] = []
         var placed: KeyEncoder?
-        /// The table's keys when this file began.
+        /// The number of the table's keys when this file began.
         var keysBefore = 0
         /// The vnodes that the table lacks, if it has the others already.
         var missing: [Bool]?
-        /// All rows of a key go to the same worker.
+        /// Whether all rows of a key go to the same worker.
         let isPlacedByKey: Bool
 
         init(_ table: StateTable) {
@@ -54,7 +57,7 @@ package final class StateLoader {
                 }
         }
 
-        /// Call it when the next file begins.
+        /// Finishes the present file. Call it when the next file begins.
         func turn() {
             isWhole = isWhole || isWholeHere
             if left == nil, !leftHere.isEmpty { left = Array(repeating: false, count: VNode.count) }
@@ -78,13 +81,13 @@ package final class StateLoader {
             let own: Delta = unknown(changes, marks: false)
             guard own.count > 0 else { return }
             changedHere[list, default: []].append(own)
-            // The next tables of this file know their keys by the slots of these.
+            // Later tables of this file refer to these keys by their slots.
             guard let keys = table.keys, keys.isReferredTo, list == 0 else { return }
             keys.expect(table.encode(table.key.map { own.columns[$0] }, own.count))
         }
 
-        /// The rows of keys that no newer file of the same worker speaks of. If it `marks` them, they count as changed
-        /// by this file.
+        /// Returns the rows whose keys no newer file of the same worker mentions. With `marks`, the keys count as
+        /// changed by this file.
         func unknown(_ rows: Delta, marks: Bool) -> Delta {
             guard let keys = table.keys, rows.count > 0 else { return rows }
             let encoded = table.encode(table.key.map { rows.columns[$0] }, rows.count)
@@ -102,7 +105,8 @@ package final class StateLoader {
             }
         }
 
-        /// The oldest file comes first, and in each what goes: so no row is ever there twice, or less than never.
+        /// Applies the held changes, oldest file first and retractions before insertions. So no row is ever present
+        /// twice, or with a negative weight.
         func applyChanges() throws(StateError) {
             for (list, batches) in exchange(&changed, with: []).reversed().flatMap({ $0.sorted { $0.key < $1.key } }) {
                 let scratch: Int = DecimalScratch.count
@@ -130,8 +134,8 @@ package final class StateLoader {
         for name in names { entries[name]?.missing = missing }
     }
 
-    /// The files of another former worker follow, which had the vnodes that `owners` gives its number; the newest
-    /// first. With `placesAnew`, rows go where their columns say even if no vnode has moved.
+    /// Begins the files of another former worker, which must come newest first. `owners` says which worker had each
+    /// vnode then. With `placesAnew`, rows go where their columns say even if no vnode has moved.
     package func begin(former: Int, owners: [Int32], placesAnew: Bool = false) {
         (self.former, formerOwners) = (former, owners)
         (isSame, self.placesAnew) = (owners == self.owners, placesAnew)
@@ -142,10 +146,10 @@ package final class StateLoader {
         }
     }
 
-    /// The next older file of the same worker follows.
+    /// Begins the next older file of the same worker.
     package func beginFile() { for entry in entries.values { entry.turn() } }
 
-    /// The worker has no older file.
+    /// Finishes a former worker, after its oldest file.
     package func endFiles() throws(StateError) {
         for entry in entries.values {
             entry.turn()
@@ -153,7 +157,8 @@ package final class StateLoader {
         }
     }
 
-    /// The file has `times` as much for a table as was read of it so far. Growing step by step would take longer.
+    /// Reserves room because the file has `times` as many rows for a table as were read so far. Growing step by step
+    /// would take longer.
     package func expect(times: Int, of table: String) {
         // Where a key has many rows, the first ones may have brought all keys.
         guard let entry = entries[table], let keys = entry.table.keys, entry.table.store == nil else { return }
@@ -231,7 +236,8 @@ package final class StateLoader {
         }
     }
 
-    /// A store takes over the files themselves, if all their rows are for it or their hashes tell which.
+    /// Restores state that lies on disk. The table's store adopts the files themselves if all their rows belong to it,
+    /// or if their hashes tell which do. Otherwise the rows are copied.
     private func take(_ version: ColdVersion, of block: StateBlock, _ entry: Entry) throws(StateError) {
         if let store: ColdStore = entry.table.cold, store.canAttach(version),
             version.codec.earlier.count <= ColdCodec.earlierMax
@@ -285,7 +291,7 @@ package final class StateLoader {
         }
     }
 
-    /// The rows of keys that no newer file of the same worker speaks of. They count as changed by this file.
+    /// Returns the rows whose keys no newer file of the same worker mentions. The keys count as changed by this file.
     private func older(_ entry: Entry, _ rows: Delta) -> Delta? {
         // No other worker had these keys, and no newer file has been read.
         if entry.first == entry.current, entry.isPlacedByKey, isSame || entry.missing != nil,

@@ -1,30 +1,32 @@
 /// Says which worker restores a row of a snapshot. The row must end up on the worker to which later rows with the same
 /// key will be sent.
 package enum StatePlacement: Sendable, Equatable {
-    /// The owner of the vnode of these columns, as an exchange by them says; no columns: the owner of the empty key.
+    /// The row goes to the owner of the vnode (hash range) of these columns, as in an exchange by them. Without
+    /// columns, it goes to the owner of the empty key.
     case columns([Int])
-    /// The owner of the vnode that the row has in this column.
+    /// The row goes to the owner of the vnode that it names in this column.
     case vnode(column: Int)
-    /// Any one: nothing takes it back.
+    /// The row may go to any worker, because it is never retracted.
     case anywhere
-    /// All of them: each worker had the same rows.
+    /// The row goes to all workers, because each worker had the same rows.
     case everywhere
-    /// The one with the same vnodes as before, if there is one: nothing says which of them the row is of.
+    /// The row can go only to a worker with the same vnodes as before, because nothing says which vnode the row belongs
+    /// to.
     case unmovable
-    /// None: what is told of it stays right if it begins anew.
+    /// The row is not restored, because the operator's earlier output stays right if the operator begins anew.
     case nowhere
 }
 
-/// Where the rows of a graph's nodes lie, and whether any of them is ever taken back: what the planner knew when it
-/// placed the exchanges.
+/// Derives for each node of a graph how its rows are spread over the workers, and whether any row is ever retracted.
+/// The planner knew the same when it placed the exchanges.
 struct RowDistribution {
     /// What is known of a node's output.
     struct Output: Equatable {
-        /// Lists of columns, the vnode of each of which says where a row is.
+        /// Lists of columns. The vnode of each list tells which worker has a row.
         var lists: [[Int]] = []
-        /// Every worker has all rows.
+        /// Whether every worker has all rows.
         var isEverywhere = false
-        /// No weight is ever negative.
+        /// Whether no weight is ever negative.
         var isAppendOnly = false
     }
 
@@ -106,7 +108,7 @@ struct RowDistribution {
         }
     }
 
-    /// The place of rows that were made of an output's: `column` says where a column went.
+    /// Returns the placement of rows that were made from a node's output. `column` says where an output column went.
     func place(of id: OperatorID, column: (Int) -> Int? = { $0 }) -> StatePlacement {
         let output = self[id]
         if output.isEverywhere { return .everywhere }
@@ -121,17 +123,17 @@ struct RowDistribution {
         guard case .aggregate(let aggregate) = node.kind else { return place(of: node.inputs[table]) }
         if aggregate.apart != nil { return .vnode(column: aggregate.groupBy.count) }
         let place = place(of: node.inputs[0]) { aggregate.groupBy.firstIndex(of: $0) }
-        // Groups that lie on several workers are put together behind it: new ones add to what the old ones gave.
+        // Groups that lie on several workers are combined downstream, where new groups add to what the old groups gave.
         return place == .anywhere ? .nowhere : place
     }
 }
 
-/// What it takes for the state of a graph to go to other workers.
+/// Says what must happen before the state of a graph can move to other workers.
 package struct StateMove: Sendable, Equatable {
-    /// Nodes that keep rows which may be taken back, though nothing says where they lie. From then on an exchange by
-    /// all columns, in front of each, brings its rows to where their contents say.
+    /// The nodes that keep rows which may be retracted, although nothing says on which worker the rows lie. Each gets
+    /// an exchange by all columns in front of it, which from then on places its rows by their contents.
     package private(set) var spread: Set<OperatorID> = []
-    /// Nodes whose state cannot go elsewhere: what reads them begins anew.
+    /// The nodes whose state cannot move. The relations that read them must begin anew.
     package private(set) var bound: Set<OperatorID> = []
 
     /// Whether spreading one of these nodes moves the rows that another one gets. The changes of sinks may lie anywhere.

@@ -1,17 +1,18 @@
-/// Writes the state that a worker's tables had at one barrier into a snapshot, without stopping the worker.
+/// Writes the state that a worker's tables had at one barrier (the end of an epoch) into a snapshot, without stopping
+/// the worker.
 ///
 /// The worker creates this object between two epochs, and then calls ``advance(isBusy:)`` on its own thread until that
 /// returns false. The tables go on changing meanwhile. A key that is about to change is written first
 /// (``KeyTable/willChange(_:)``), so every written row is as it was at the barrier.
 ///
 /// The other keys are written table by table, in runs of neighbouring slots that fit into the CPU's cache. Each run is
-/// sorted into bands of vnodes, so that a reader can skip the vnodes of other workers.
+/// sorted into *bands* of neighbouring vnodes (hash ranges), so that a reader can skip the vnodes of other workers.
 package final class StateSnapshot {
     private let put: (StateBlock) -> Void
     private var parts: [Part] = []
     private var next = 0
     private(set) var isOver = false
-    /// The rows that the tables had at the barrier, and those that have been put out.
+    /// The number of rows that the tables had at the barrier. `rowCount` is the number written so far.
     package private(set) var keptCount = 0
     package private(set) var rowCount = 0
 
@@ -20,21 +21,21 @@ package final class StateSnapshot {
         let table: StateTable
         let keys: KeyTable
         var gone: [Int32] = []
-        /// Removed keys that have been named.
+        /// How many of the removed keys in `gone` have been written.
         var named = 0
-        /// Slots below this have been looked at, up to `end`.
+        /// The slots below this number have been visited. The last slot to visit is before `end`.
         var seen: Int32 = 0
         let end: Int32
-        /// Of a growing table: the eras of its new rows. The numbers of these rows take the place of slots.
+        /// For a table that only grows, the eras of its new rows. Row numbers then take the place of slots.
         var eras: ClosedRange<UInt32>?
-        /// All rows from `seen` to `end` are such.
+        /// Whether all rows from `seen` to `end` are new.
         var isDense = false
         /// The run's slots by band, and how many of them are left. Bands below `band` are written.
         var found: [[Int32]] = []
         var left = 0
         var band: Int?
         var isSorted = false
-        /// Older files do not count for this table.
+        /// Whether the table is written whole, so that older files do not count for it.
         let isWhole: Bool
 
         init(_ table: StateTable, _ keys: KeyTable) {
@@ -51,17 +52,16 @@ package final class StateSnapshot {
         case rewritten
     }
 
-    /// Slots that are looked at, and keys that are written, in one go.
+    /// The most slots that are visited, and the most keys that are written, in one step.
     private static let (slotsMax, keysMax) = (Int32(1 << 14), 1024)
-    /// The keys of a run, and those from which on a band has blocks of its own.
+    /// The number of keys in a run, and the number of keys from which a band gets blocks of its own.
     private static let (runKeys, bandKeysMin) = (1 << 14, 256)
 
     /// If a key has more rows than this, only its changes are written.
     package static var largeRows: Int { 128 }
 
-    /// Between two epochs. `worker` is the number of the worker; `put` is called by ``advance()`` and whenever a table
-    /// changes. Without `largeRows`, it has no blocks that are
-    /// ``StateBlock/Kind/changed``.
+    /// Begins a snapshot between two epochs. `worker` is the number of the worker. `put` receives the blocks, from
+    /// ``advance(isBusy:)`` and whenever a table changes. Without `largeRows`, no block is ``StateBlock/Kind/changed``.
     package init(
         _ tables: [StateTable], worker: Int, cold: ColdState = .shared,
         largeRows: Int? = largeRows,
@@ -110,10 +110,11 @@ package final class StateSnapshot {
         }
     }
 
-    /// What was written so far counts as written: whoever drops a snapshot whose tables live on gives it up first.
+    /// The keys written so far count as saved. So call ``giveUp()`` before dropping an unfinished snapshot whose tables
+    /// live on.
     deinit { end() }
 
-    /// What older snapshots have of the table does not count.
+    /// Writes the marker that older snapshots of the table do not count.
     private func begin(_ table: StateTable) {
         put(StateBlock(table: table.name, kind: .whole, rows: Delta(columns: [], count: 0)))
     }
@@ -140,12 +141,12 @@ package final class StateSnapshot {
         }
     }
 
-    /// Writes on a little; false once all is written.
+    /// Writes a little more. Returns false once all is written.
     ///
     /// Sorting is most of the work. So while the worker `isBusy`, only tables that are written whole are sorted.
     package func advance(isBusy: Bool = false) -> Bool {
         guard next < parts.count else {
-            // Only now: a table may name its keys by those of another.
+            // Removed keys are released only now, because a table may refer to the keys of another table.
             if let part = parts.last(where: { $0.gone.count > Self.slotsMax }) {
                 let count = Int(Self.slotsMax)
                 part.keys.release(part.gone.suffix(count))
@@ -161,7 +162,7 @@ package final class StateSnapshot {
         return true
     }
 
-    /// False once the table is done.
+    /// Writes a little more of one table. Returns false once the table is done.
     private func advance(_ part: Part) -> Bool {
         if part.named < part.gone.count {
             let names = part.gone[part.named..<min(part.named + Delta.rowsMax, part.gone.count)]
@@ -172,14 +173,14 @@ package final class StateSnapshot {
         } else if part.seen < part.end, part.band == nil, part.left < Self.runKeys {
             let range = part.seen..<min(part.seen + Self.slotsMax, part.end)
             if part.isDense, !part.isSorted {
-                // To look at each row would be half of the work.
+                // All these rows are new. Testing each row would be half of the work.
                 let numbers = Array(range)
                 sort(numbers, by: numbers, part)
             } else if let eras = part.eras, let (numbers, slots) = part.table.growing?.added(in: range, eras: eras) {
                 sort(numbers, by: slots, part)
             } else {
                 let slots = part.keys.unwrittenSlots(in: range)
-                // In the order of memory. Band by band, each cache line would be fetched alone.
+                // Prefetch in the order of memory. Band by band, each cache line would be fetched alone.
                 if part.isSorted || slots.count < range.count / 4 {
                     slots.withUnsafeBufferPointer { part.table.prefetch?($0) }
                 }
@@ -254,7 +255,7 @@ package final class StateSnapshot {
         parts = []
     }
 
-    /// Gives the snapshot up: nothing of it counts, nor do older ones, so that the next one is whole.
+    /// Gives the snapshot up. Neither it nor older snapshots count any more, so the next snapshot is written whole.
     package func giveUp() {
         let tables = parts.map(\.table)
         end()

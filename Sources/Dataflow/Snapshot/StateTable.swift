@@ -1,17 +1,21 @@
-/// What is kept from epoch to epoch, as rows by key: so a snapshot writes it, and so any number of workers takes it
-/// back.
+/// A uniform view of an operator's or a view's state as rows by key. Snapshots, rebalancing and spilling to disk all
+/// read and restore state through this type, so they need not know each kind of operator. A key is identified by its
+/// *slot* in a ``KeyTable``, and a table may have several numbered *lists* of rows with different columns.
 ///
-/// Once anything of a key has changed, all that is kept of the key is written anew, unless a ``RowJournal`` has the
-/// change. Rows that go in order into the same operator of another worker, while nobody listens to what comes out, leave
-/// it with the same state.
+/// Once anything of a key has changed, all state of the key is written anew, unless a ``RowJournal`` has the change.
+/// Feeding the rows in order to the same operator of another worker, and discarding its output, rebuilds the same
+/// state.
+///
+/// SAFETY: it is made and used on the thread of the worker whose state it is. Actors that live there hand it to one
+/// another.
 // SAFETY: it is made and used on the thread of the worker whose state it is. Actors that live there hand it to one
 // another.
 package struct StateTable: @unchecked Sendable {
     /// The name is the same on every worker, for as long as the relation exists.
     package var name: String
-    /// Which worker takes a row back.
+    /// Which worker restores a row.
     package var place: StatePlacement
-    /// Knows which keys have changed. Without it the table is written whole each time, at once.
+    /// The keys, with a record of which have changed. Without them, the table is written whole each time, at once.
     let keys: KeyTable?
     /// Where the columns of a key are among those of a row.
     let key: [Int]
@@ -19,38 +23,39 @@ package struct StateTable: @unchecked Sendable {
     let types: [DataType]
     /// Passes on the rows of some keys. Rows of several lists have different columns.
     let write: (_ slots: UnsafeBufferPointer<Int32>, _ body: (_ list: Int, _ rows: Delta) -> Void) -> Void
-    /// Takes rows of a list back.
+    /// Restores rows of a list.
     let read: (_ rows: Delta, _ list: Int) throws(StateError) -> Void
-    /// The columns of keys, and the bytes by which the table knows them.
+    /// `decode` gives the columns of the keys in some slots, and `encode` the bytes by which the table knows such keys.
     var decode: (UnsafeBufferPointer<Int32>) -> [Column]
     var encode: ([Column], Int) -> EncodedKeys
-    /// Whether those bytes are of the columns of keys as rows have them.
+    /// Whether the encoded keys consist of the rows' key columns, and not of references to another table.
     var isKeyedByColumns = true
-    /// Forgets a key with all that is kept of it, and tells nobody. Without this, the table has no ``StateUndo``.
+    /// Removes a key with all its state, and emits nothing. Without this function, the table has no ``StateUndo``.
     var drop: ((_ slot: Int32) -> Void)?
     /// Takes the place of ``drop`` when keys move to another worker. A table without keys loses all its rows.
     var removeKeys: ((_ slots: [Int32]) -> Void)?
-    /// Is told of the changes that a move makes in ``cold``.
+    /// Receives the changes that a move of vnodes makes in ``cold``.
     var willChangeCold: ((Delta) -> Void)?
     /// Brings what is kept of these keys into the CPU's cache.
     var prefetch: ((UnsafeBufferPointer<Int32>) -> Void)?
-    /// Has the rows, if a key may have several.
+    /// The store with the rows, if a key may have several.
     var store: RowStore?
-    /// Of a table whose keys may be large: their changed rows, and the number of a key's rows. Counting may end
-    /// beyond `limit`.
+    /// For a table whose keys may be large, the journal of their changed rows. `rowCount` counts a key's rows, and may
+    /// stop once it is beyond `limit`.
     var journal: RowJournal?
     var rowCount: ((_ slot: Int32, _ limit: Int) -> Int)?
-    /// Of another table that a ``ColdOperator`` can keep in memory: a journal that only this one uses.
+    /// For a table without a `journal` that a ``ColdOperator`` can keep in memory, a journal that only that operator
+    /// uses.
     var copied: RowJournal?
-    /// Builds that know no journals expect it whole in each snapshot.
+    /// Whether earlier builds, which know no journals, expect the table whole in each snapshot.
     var wasKeyless: Bool = false
     /// The side of a join, as long as rows have only been added to it.
     var growing: Arrangement?
     /// Whether the table holds the rows of a ``DerivedView``.
     package var isDerived = false
-    /// Set if it is empty, because another table has its rows.
+    /// Set if the table is empty, because its rows are looked up in another table.
     var lookup: TableLookup?
-    /// Has all its rows, if they have gone to disk.
+    /// The store with all the table's rows, if they have moved to disk.
     package internal(set) var cold: ColdStore?
 
     init(
@@ -64,7 +69,7 @@ package struct StateTable: @unchecked Sendable {
         encode = { keys?.encoder.encode($0, count: $1) ?? EncodedKeys() }
     }
 
-    /// One without keys, which is written whole each time. Rows of the first list have these types.
+    /// Creates a table without keys, which is written whole each time. Rows of the first list have these types.
     package init(
         name: String, place: StatePlacement, types: [DataType],
         write: @escaping ((_ list: Int, _ rows: Delta) -> Void) -> Void,
@@ -74,7 +79,8 @@ package struct StateTable: @unchecked Sendable {
         (self.name, self.place) = (name, place)
     }
 
-    /// Rows that an operator keeps in a store and makes its state of: `list` names those of a key, with their weights.
+    /// Creates a table for an operator whose state is the rows in a store. `list` names the rows of a key, with their
+    /// weights.
     init(
         _ rows: RowStore, keys: KeyTable, key: [Int], of operation: Operator, drop: ((Int32) -> Void)? = nil,
         list: @escaping (_ slot: Int, _ add: (Int32, Int64) -> Void) -> Void
@@ -117,9 +123,10 @@ package struct StateTable: @unchecked Sendable {
         }
     }
 
-    /// After a restore: the next snapshot may add to the files that the table was read from, if it has exactly their rows.
+    /// Lets the next snapshot add to the files that the table was restored from, if the table has exactly their rows.
     ///
-    /// Returns how many rows need not be written again. A table whose files have another form than it would write stays unsaved.
+    /// Returns how many rows need not be written again. A table whose files have another form than it would write stays
+    /// unsaved.
     package func continueLoadedFiles() -> Int {
         guard let keys else { return 0 }
         let kinds: Set<StateBlock.Kind> = exchange(&keys.loadedKinds, with: []).subtracting([.whole, .left])
@@ -135,17 +142,17 @@ package struct StateTable: @unchecked Sendable {
         return store?.count ?? keys.count
     }
 
-    /// Nothing of it counts as written any more.
+    /// Marks the whole table as unsaved, so that the next snapshot writes all of it.
     package func forgetSnapshots() {
         keys?.forgetSnapshots()
         growing?.growth?.forgetSnapshots()
     }
 }
 
-/// Rows that are not the table's, or a file of cold state that cannot be read or written.
+/// Says that restored rows do not fit their table, or that a file of state on disk cannot be read or written.
 package struct StateError: Error, Equatable, CustomStringConvertible {
     package var message: String
-    /// The system's number for it; 0 if it has none.
+    /// The system's error number, or 0 if there is none.
     package var number: Int32 = 0
     /// The file, if it has a name.
     package var file: String?
@@ -161,18 +168,18 @@ package struct StateBlock: Sendable {
         case rows = 0
         /// Keys of which nothing is kept any more.
         case gone = 1
-        /// There are no rows: what older snapshots say of the table does not count.
+        /// A marker without rows, which says that older snapshots of the table do not count.
         case whole = 2
         /// Rows besides those that older snapshots have of their keys. Back to the last ``whole``, the table has no
         /// other kinds.
         case added = 3
-        /// There are no rows: the table is that of a ``DerivedView``, or of a ``TableLookup``.
+        /// A marker without rows, which says that the table belongs to a ``DerivedView`` or a ``TableLookup``.
         case derived = 4
         /// The table's rows are in files of their own: see ``ColdVersion/lists``.
         case cold = 5
         /// Changes of what older snapshots have of their keys, with weights: see ``RowJournal``.
         case changed = 6
-        /// The numbers of vnodes that have left the worker: what its older snapshots say of them does not count.
+        /// The numbers of vnodes that have left the worker. Their rows in the worker's older snapshots do not count.
         case left = 7
 
         package var hasRows: Bool { self == .rows || self == .added }
@@ -181,7 +188,7 @@ package struct StateBlock: Sendable {
     package var table: String
     package var kind: Kind
     package var list: Int
-    /// The vnodes that the rows are of; all, where that was not looked at.
+    /// The vnodes that the rows belong to. These are all vnodes if the rows were not sorted.
     package var vnodes: ClosedRange<Int>
     package var rows: Delta
     /// The rows on disk, for a block of cold state that is not in a snapshot's file.

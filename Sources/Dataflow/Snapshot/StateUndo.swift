@@ -1,19 +1,20 @@
-/// An undo log that takes a worker's tables back to the state that they had in a snapshot.
+/// An undo log that takes a worker's tables back to the state that they had in a snapshot, which speeds up recovery.
 ///
-/// With it, a worker of the next generation reuses the tables in memory, and reads only its new vnodes from the
-/// snapshot's files. A table that cannot be undone is read from the files as a whole.
+/// After a failure, the cluster assigns its vnodes (hash ranges of keys) anew, and all workers go back to the last
+/// snapshot. With this log, a worker reuses the tables in memory, and reads only its new vnodes from the snapshot's
+/// files. A table that cannot be undone is read from the files as a whole.
 package final class StateUndo {
-    /// Tells the snapshot from all others. nil until that is known.
+    /// The unique name of the snapshot. nil until it is known.
     package var name: String?
     /// For each vnode, whether the worker has it.
     let held: [Bool]
     private var undos: [String: KeyUndo] = [:]
     private var isOver = false
 
-    /// Between two epochs, while the tables are as the snapshot has them.
+    /// Begins the log between two epochs, while the tables are as the snapshot has them.
     ///
-    /// If it `mayBeBrief`, a table that has changed much since the last snapshot gets a short way back. A long one
-    /// would most likely be given up, after much work.
+    /// With `mayBeBrief`, a table that has changed much since the last snapshot gets a lower limit for its log. A long
+    /// log would most likely be given up, after much work.
     package init(_ tables: [StateTable], of worker: Worker, mayBeBrief: Bool = false) {
         held = worker.ownVNodes
         for table in tables where table.drop != nil && (table.place == .everywhere || table.placeInKey != nil) {
@@ -67,7 +68,7 @@ package final class StateUndo {
             }
         }
         guard table.place != .everywhere, zip(held, own).contains(where: { $0 && !$1 }) else { return }
-        // In runs that stay in the CPU's cache.
+        // The keys are visited in runs that stay in the CPU's cache.
         for start in stride(from: 0, to: keys.slotEnd, by: Delta.rowsMax) {
             var leaving: [Int32] = []
             let slots = keys.liveSlots(in: start..<start + Int32(Delta.rowsMax))
@@ -82,13 +83,13 @@ final class KeyUndo {
     typealias Rows = [(list: Int, rows: Delta)]
 
     let table: StateTable
-    /// Of a growing table: the last era before the barrier. Later rows are all that has changed.
+    /// For a table that only grows, the last era before the barrier. Only rows of later eras have changed.
     var era: UInt32?
-    /// Marks the table's keys that it knows.
+    /// The bit with which the table marks the keys that this log has.
     var bit: UInt8 = 0
     /// The slots of changed and new keys.
     var slots: [Int32] = []
-    /// What was kept of the changed ones.
+    /// The former rows of the changed keys.
     private(set) var before: Rows = []
     private(set) var isGivenUp = false
     private var rowBytes = 0
@@ -99,14 +100,14 @@ final class KeyUndo {
     private static let (share, bytesPerKey, keysMin) = (4, 32, 8192)
     /// This replaces `share` if `isBrief` is set.
     private static let briefShare = 64
-    /// About what a column takes besides its values.
+    /// The approximate size of a column without its values.
     private static let columnBytes = 160
 
     init(_ table: StateTable, isBrief: Bool) { (self.table, self.isBrief) = (table, isBrief) }
 
     var byteCount: Int { rowBytes + slots.capacity * 4 }
 
-    /// nil if a key has too many.
+    /// Copies the present rows of these keys. Returns nil if a key has too many rows.
     func rows(of slots: [Int32], keys: Int) -> Rows? {
         let most: Int = max(keys, Self.keysMin)
         if let count = table.rowCount, slots.contains(where: { count($0, most) > most }) { return nil }

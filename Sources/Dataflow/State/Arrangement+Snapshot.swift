@@ -1,19 +1,23 @@
+// Writes and restores the snapshot of an `Arrangement`, the stored rows of one side of a join. While rows have only
+// been added, a snapshot writes just the new rows. To find them, each row is stamped with an *era*, a number that grows
+// with each snapshot.
+
 internal import CMalloc
 
-/// What snapshots write of one side of a join.
 extension Arrangement {
     /// Knows the new rows of an arrangement whose stored rows have never changed.
     ///
     /// A snapshot writes only these, in the order in which they lie in memory. By keys, it would write all rows of a
     /// key again for each new one.
     final class Growth {
-        /// Given to rows from now on. Each barrier that a snapshot or an undo refers to begins another era.
+        /// The era that new rows get. Each barrier that a snapshot or an undo log refers to begins another era.
         private(set) var era: UInt32 = 1
         /// Snapshots have the rows up to this era. 0 if they have none.
         private(set) var savedEra: UInt32 = 0
-        /// No later row has a lower number.
+        /// A lower bound for the numbers of the rows that no snapshot has.
         private var firstUnsaved: Int32 = 0
-        /// How many later rows there are. It counts only while ``savedEra`` is not 0: undoing drops rows.
+        /// The number of rows that no snapshot has. It is valid only while ``savedEra`` is not 0, because undoing drops
+        /// rows.
         private var unsavedCount = 0
         /// Finishes the snapshot that is being written, because stored rows are about to change.
         var writeRest: (() -> Void)?
@@ -25,7 +29,7 @@ extension Arrangement {
             return era
         }
 
-        /// Some of the rows that no snapshot has may be gone.
+        /// Notes that some of the rows that no snapshot has may have been removed.
         func noteRemoval() { unsavedCount = .min / 2 }
 
         /// Returns the era that has ended.
@@ -46,7 +50,7 @@ extension Arrangement {
         func forgetSnapshots() { (savedEra, firstUnsaved) = (0, 0) }
     }
 
-    /// The rows by key; of a tallied arrangement each with the number of its partners as a last column.
+    /// The rows by key. If the arrangement counts partners, each row has its number of partners as a last column.
     var table: StateTable {
         var table = StateTable(
             keys: keys, key: key, types: types,
@@ -92,7 +96,7 @@ extension Arrangement {
     /// The number of chains that are prefetched at once, and the number of links of each chain.
     private static var chainsMax: Int { 64 }
 
-    /// Follows chains side by side. One after the other, each link would wait for memory alone.
+    /// Prefetches several chains side by side. Followed one after the other, each link would wait for memory alone.
     private func prefetchChains(_ slots: Slice<UnsafeBufferPointer<Int32>>) {
         withUnsafeTemporaryAllocation(of: Int32.self, capacity: Self.chainsMax) { ends in
             var count = 0
