@@ -10,12 +10,14 @@ import Testing
         try report(name, Data(text.utf8), json: json)
     }
 
-    private static func report(_ name: String, _ text: Data, json: Bool = false) throws -> String {
+    private static func report(_ name: String, _ text: Data, options: [String: String] = [:], json: Bool = false) throws
+        -> String
+    {
         let folder = FileManager.default.temporaryDirectory.path + "/dataprism-\(UUID().uuidString)"
         try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)
         defer { do { try FileManager.default.removeItem(atPath: folder) } catch { Issue.record("\(error)") } }
         try text.write(to: URL(fileURLWithPath: folder + "/" + name))
-        return try DescribeCommand.report(on: folder + "/" + name, json: json)
+        return try DescribeCommand.report(on: folder + "/" + name, options: options, json: json)
     }
 
     @Test func aFileBecomesAStatementWithWhatWasFound() throws {
@@ -34,10 +36,16 @@ import Testing
     }
 
     @Test func whatIsProbablyMeantBecomesAnOption() throws {
-        let text = "Tag;Ort\n09.04.26;Köln\n"
-        let found = try Self.report("a.csv", Data(text.unicodeScalars.map { UInt8($0.value) }))
-        #expect(found.contains("date_order = 'dmy', encoding = 'windows-1252');"))
-        #expect(found.contains("2026-04-09 | Köln") && found.contains("not UTF-8"))
+        let found = try Self.report("a.csv", "Tag;Ort\n09.04.26;Köln\n")
+        #expect(found.contains("date_order = 'dmy');") && found.contains("2026-04-09 | Köln"))
+    }
+
+    @Test func anEncodingIsNeverGuessed() throws {
+        // These bytes are "Жук" in windows-1251, and "Æóê" in windows-1252.
+        let bytes = Data("id,name\n1,".utf8) + [0xC6, 0xF3, 0xEA, 0x0A]
+        let error = #expect(throws: (any Error).self) { try Self.report("a.csv", bytes) }
+        #expect(String(describing: error).contains("is not UTF-8: save the file as UTF-8"))
+        #expect(try Self.report("a.csv", bytes, options: ["encoding": "windows-1251"]).contains("Жук"))
     }
 
     @Test func commasBetweenFieldsAreNoDecimalOnes() throws {

@@ -2,7 +2,7 @@ package import Actors
 internal import Dataflow
 package import Reading
 
-/// Detects a file's encoding, format and columns from its beginning, so that a user can create a table over the file
+/// Detects a file's format and columns from its beginning, so that a user can create a table over the file
 /// without declaring them. It also recognises binary files, such as spreadsheets, and says what to do with them.
 package enum FileSniffer {
     /// Describes a file. nil if it is empty.
@@ -10,13 +10,12 @@ package enum FileSniffer {
         _ path: String, in folders: FileFolders = .all, options: [String: String] = [:]
     ) throws(ConnectorError) -> InputDescription? {
         if let described: InputDescription = try describe(packed: path, in: folders, options) { return described }
-        var options = options
-        var (text, isWhole) = try beginning(of: path, in: folders, .text(named: options["encoding"]))
-        let isGuessed = options["encoding"] == nil && !isUTF8(text, isWhole: isWhole)
-        if isGuessed {
-            // Most such files come from spreadsheets on Windows.
-            options["encoding"] = "windows-1252"
-            (text, isWhole) = try beginning(of: path, in: folders, .text(named: options["encoding"]))
+        let (text, isWhole) = try beginning(of: path, in: folders, .text(named: options["encoding"]))
+        // The bytes do not tell which of the many single-byte encodings a text has, and a wrong guess garbles it.
+        guard options["encoding"] != nil || isUTF8(text, isWhole: isWhole) else {
+            throw ConnectorError(
+                "\"\(path)\" is not UTF-8: save the file as UTF-8, or name its encoding with the option encoding. "
+                    + "Spreadsheets on Windows write Western languages as windows-1252", isFinal: true)
         }
         var description = text.withUnsafeBytes { InputDescription($0, isWhole: isWhole, options: options) }
         if description == nil, let start = text.firstIndex(where: { $0 > 0x20 }) {
@@ -26,9 +25,6 @@ package enum FileSniffer {
         if var tried = description {
             try FileTrial(path: path, folders: folders, sample: text, isWhole: isWhole).settle(&tried)
             description = tried
-        }
-        if isGuessed {
-            description?.findings.append("the text is not UTF-8, so windows-1252 is assumed: check the letters below")
         }
         return description
     }
