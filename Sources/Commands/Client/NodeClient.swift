@@ -1,5 +1,6 @@
 internal import ArgumentParser
 package import AsyncHTTPClient
+internal import Binary
 internal import Connectors
 internal import Coordination
 internal import Foundation
@@ -123,8 +124,7 @@ package struct NodeClient: Sendable {
 
     /// Percent-encodes a text for use as a part of a path, or as a parameter's value.
     package static func escaped(_ text: String) -> String {
-        text.addingPercentEncoding(
-            withAllowedCharacters: CharacterSet(charactersIn: "0"..."z").intersection(.alphanumerics)) ?? text
+        PercentEncoding.encode(text, keeping: "")
     }
 
     /// Makes the error for a request that the node has refused because it does not know the user.

@@ -248,7 +248,7 @@ extension AdminCommand {
         func run() async throws {
             try AdminClient.check("partition", Int64(partition))
             try AdminClient.check("below", below)
-            let name = topic.addingPercentEncoding(withAllowedCharacters: .alphanumerics) ?? topic
+            let name = NodeClient.escaped(topic)
             try await AdminClient(flags).post(
                 "/admin/v1/topics/\(name)/trim?partition=\(partition)&below=\(below)", nil,
                 "topic \(topic)/\(partition) has no records below offset \(below) now")
@@ -271,7 +271,7 @@ struct NodeArgument: ParsableArguments {
     }
 
     func path(_ action: String) -> String {
-        "/admin/v1/nodes/\(node.addingPercentEncoding(withAllowedCharacters: .alphanumerics) ?? node)/\(action)"
+        "/admin/v1/nodes/\(NodeClient.escaped(node))/\(action)"
     }
 }
 
@@ -306,8 +306,8 @@ package struct AdminClient {
     /// Sends a request. Prints `said`, or `done` if there was nothing to do.
     func post(_ path: String, _ reason: String?, _ said: String, done: String = "") async throws {
         var path = path
-        if let reason, let text = reason.addingPercentEncoding(withAllowedCharacters: .alphanumerics) {
-            path += (path.contains("?") ? "&" : "?") + "reason=" + text
+        if let reason {
+            path += (path.contains("?") ? "&" : "?") + "reason=" + NodeClient.escaped(reason)
         }
         let answer = try await flags.client.request("POST", path)
         guard answer.status == 200 else { throw CommandFailure(answer: answer.body) }

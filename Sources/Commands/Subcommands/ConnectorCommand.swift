@@ -91,7 +91,7 @@ struct ConnectorCommand: AsyncParsableCommand {
         @OptionGroup var flags: ClientFlags
 
         func send(_ verb: String) async throws {
-            let part: String = name.addingPercentEncoding(withAllowedCharacters: .alphanumerics) ?? name
+            let part: String = NodeClient.escaped(name)
             let answer: NodeClient.Answer = try await flags.client.request(
                 "POST", "/admin/v1/connectors/\(part)/\(verb)")
             guard answer.status == 200 else { throw CommandFailure(answer: answer.body) }

@@ -1,4 +1,5 @@
 internal import AsyncHTTPClient
+internal import Binary
 internal import Commands
 internal import Connectors
 internal import Foundation
@@ -190,8 +191,7 @@ actor OpenIDKeys {
             url: url, method: form == nil ? .GET : .POST, headers: ["Accept": "application/json"])
         if let origin { request.headers.add(name: "Origin", value: origin) }
         if let form {
-            let plain: CharacterSet = .alphanumerics.union(CharacterSet(charactersIn: "-._"))
-            let fields: [String] = form.map { "\($0)=\($1.addingPercentEncoding(withAllowedCharacters: plain) ?? "")" }
+            let fields: [String] = form.map { "\($0)=\(PercentEncoding.encode($1, keeping: "-._"))" }
             request.headers.add(name: "Content-Type", value: "application/x-www-form-urlencoded")
             request.body = .string(fields.joined(separator: "&"))
         }

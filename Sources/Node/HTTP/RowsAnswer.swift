@@ -151,13 +151,6 @@ struct RowsAnswer: Sendable {
 
     /// A name in a form that a header may hold: commas and everything but printable ASCII are percent-encoded.
     private static func headerText(_ name: String) -> String {
-        func isPlain(_ byte: UInt8) -> Bool {
-            (0x21...0x7E).contains(byte) && byte != UInt8(ascii: ",") && byte != UInt8(ascii: "%")
-        }
-        if name.utf8.allSatisfy(isPlain) { return name }
-        return name.utf8.map { byte in
-            isPlain(byte)
-                ? String(UnicodeScalar(byte)) : "%" + Hex.padded(byte, digits: 2).uppercased()
-        }.joined()
+        PercentEncoding.encode(name, keeping: ##"!"#$&'()*+-./:;<=>?@[\]^_`{|}~"##)
     }
 }

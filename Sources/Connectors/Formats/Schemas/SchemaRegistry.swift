@@ -211,6 +211,6 @@ struct SchemaRegistry: Sendable {
     }
 
     private static func escaped(_ subject: String) -> String {
-        subject.addingPercentEncoding(withAllowedCharacters: .alphanumerics.union(["-", "_", "."])) ?? subject
+        PercentEncoding.encode(subject, keeping: "-_.")
     }
 }
