@@ -25,9 +25,7 @@ struct OrderSource: CustomStatement {
 
     init(_ parser: inout StatementParser) throws(Failure) {
         name = try parser.name()
-        let found: Verb? = Verb.allCases.first { parser.take($0.rawValue) }
-        if found == nil { try parser.expect("RESUME") }
-        verb = found ?? .resume
+        verb = try parser.verb(expecting: Verb.resume)
     }
 
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
@@ -261,5 +259,16 @@ struct ShowConnections: CustomStatement {
         }
         action.columns = Self.columns.map { ColumnSchema(name: $0.name, type: $0.type) }
         return .action(action)
+    }
+}
+
+extension StatementParser {
+    /// Reads the keyword of one of the cases of `Verb`. If none follows, the syntax error asks for `usual`.
+    mutating func verb<Verb: CaseIterable & RawRepresentable<String>>(expecting usual: Verb) throws(Failure) -> Verb {
+        for verb in Verb.allCases {
+            if take(verb.rawValue) { return verb }
+        }
+        try expect(usual.rawValue)
+        return usual
     }
 }

@@ -25,9 +25,7 @@ struct OrderSink: CustomStatement {
 
     init(_ parser: inout StatementParser) throws(Failure) {
         name = try parser.name()
-        let found: Verb? = Verb.allCases.first { parser.take($0.rawValue) }
-        if found == nil { try parser.expect("RESUME") }
-        verb = found ?? .resume
+        verb = try parser.verb(expecting: Verb.resume)
     }
 
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {

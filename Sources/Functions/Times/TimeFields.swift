@@ -10,23 +10,26 @@ package enum TimeFields {
             millennium
         case dow, isodow, doy, isoyear, julian, epoch, timezone
 
+        init(unit: IntervalUnit) {
+            switch unit {
+            case .microsecond: self = .microseconds
+            case .millisecond: self = .milliseconds
+            case .second: self = .second
+            case .minute: self = .minute
+            case .hour: self = .hour
+            case .day: self = .day
+            case .week: self = .week
+            case .month: self = .month
+            case .year: self = .year
+            case .decade: self = .decade
+            case .century: self = .century
+            case .millennium: self = .millennium
+            }
+        }
+
         init?(_ name: String) {
             switch name {
-            case "us", "usec", "usecs", "usecond", "useconds", "microsecond", "microseconds", "microsecon":
-                self = .microseconds
-            case "ms", "msec", "msecs", "msecond", "mseconds", "millisecond", "milliseconds", "millisecon":
-                self = .milliseconds
-            case "s", "sec", "secs", "second", "seconds": self = .second
-            case "m", "min", "mins", "minute", "minutes": self = .minute
-            case "h", "hr", "hrs", "hour", "hours": self = .hour
-            case "d", "day", "days": self = .day
-            case "w", "week", "weeks": self = .week
-            case "mon", "mons", "month", "months": self = .month
             case "qtr", "quarter": self = .quarter
-            case "y", "yr", "yrs", "year", "years": self = .year
-            case "dec", "decs", "decade", "decades": self = .decade
-            case "c", "cent", "century", "centuries": self = .century
-            case "mil", "mils", "millennia", "millennium": self = .millennium
             case "dow": self = .dow
             case "isodow": self = .isodow
             case "doy": self = .doy
@@ -34,7 +37,9 @@ package enum TimeFields {
             case "j", "jd", "julian": self = .julian
             case "epoch": self = .epoch
             case "timezone", "timezone_h", "timezone_hour", "timezone_m", "timezone_minute": self = .timezone
-            default: return nil
+            default:
+                guard let unit = IntervalUnit(name) else { return nil }
+                self = Field(unit: unit)
             }
         }
 

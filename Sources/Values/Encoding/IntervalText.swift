@@ -1,60 +1,6 @@
 /// Parses the input text of intervals as PostgreSQL does: `1 year 2 mons -3 days 04:05:06.7 ago`, `1-2 3 4:05:06`, `10
 /// seconds`, `7` (seconds), ISO 8601 `P1Y2M3DT4H5M6S`, `P0001-02-03T04:05:06` and `P00010203T040506`.
 enum IntervalText {
-    /// The unit of a number.
-    private enum Unit {
-        case microsecond, millisecond, second, minute, hour, day, week, month, year, decade, century, millennium
-
-        /// The unit's bit in `Total.fields`. A text may give each unit only once.
-        var field: Int {
-            switch self {
-            case .microsecond: 0
-            case .millisecond: 1
-            case .second: 2
-            case .minute: 3
-            case .hour: 4
-            case .day: 5
-            case .week: 6
-            case .month: 7
-            case .year: 8
-            case .decade: 9
-            case .century: 10
-            case .millennium: 11
-            }
-        }
-
-        init(_ field: IntervalFields.Field) {
-            switch field {
-            case .year: self = .year
-            case .month: self = .month
-            case .day: self = .day
-            case .hour: self = .hour
-            case .minute: self = .minute
-            case .second: self = .second
-            }
-        }
-
-        init?(_ name: String) {
-            switch name {
-            case "us", "usec", "usecs", "usecond", "useconds", "microsecond", "microseconds", "microsecon":
-                self = .microsecond
-            case "ms", "msec", "msecs", "msecond", "mseconds", "millisecond", "milliseconds", "millisecon":
-                self = .millisecond
-            case "s", "sec", "secs", "second", "seconds": self = .second
-            case "m", "min", "mins", "minute", "minutes": self = .minute
-            case "h", "hr", "hrs", "hour", "hours": self = .hour
-            case "d", "day", "days": self = .day
-            case "w", "week", "weeks": self = .week
-            case "mon", "mons", "month", "months": self = .month
-            case "y", "yr", "yrs", "year", "years": self = .year
-            case "dec", "decs", "decade", "decades": self = .decade
-            case "c", "cent", "century", "centuries": self = .century
-            case "mil", "mils", "millennia", "millennium": self = .millennium
-            default: return nil
-            }
-        }
-    }
-
     private enum Token {
         case number(negative: Bool, whole: Int, fraction: Double)
         case clock(negative: Bool, microseconds: Int64)
@@ -82,12 +28,12 @@ enum IntervalText {
         var isAgo = false
         // The tokens are read from right to left, because units follow their numbers. A number before a time counts
         // days.
-        var unit = Unit(fields?.last ?? .second)
+        var unit = IntervalUnit(fields?.last ?? .second)
         for token in tokens.reversed() {
             switch token {
             case .word("ago"): isAgo = true
             case .word(let name):
-                guard let found = Unit(name) else { throw .syntax }
+                guard let found = IntervalUnit(name) else { throw .syntax }
                 unit = found
             case .number(let negative, let whole, let fraction):
                 // A fraction of a second also sets the shorter units.
@@ -215,7 +161,7 @@ enum IntervalText {
             let isPacked = isTime ? scanner.isAtEnd : scanner.isAtEnd || scanner.peek == UInt8(ascii: "T")
             if let whole, place == 0, fraction == 0, isPacked, whole.width == (isTime ? 6 : 8) {
                 // `P00010203T040506`.
-                let units: [Unit] = isTime ? [.hour, .minute, .second] : [.year, .month, .day]
+                let units: [IntervalUnit] = isTime ? [.hour, .minute, .second] : [.year, .month, .day]
                 for (unit, value) in zip(units, [whole.value / 10_000, whole.value / 100 % 100, whole.value % 100]) {
                     try total.add(negative, value, 0, unit)
                 }
@@ -224,7 +170,7 @@ enum IntervalText {
             }
             let letter = scanner.peek ?? (isTime ? UInt8(ascii: ":") : UInt8(ascii: "-"))
             if !scanner.isAtEnd, !(letter == UInt8(ascii: "T") && !isTime) { scanner.position += 1 }
-            let unit: Unit
+            let unit: IntervalUnit
             switch (letter, isTime) {
             case (UInt8(ascii: "Y"), false): unit = .year
             case (UInt8(ascii: "M"), false): unit = .month
@@ -293,7 +239,9 @@ enum IntervalText {
             try add(fraction: value - whole, of: Timestamp.microsecondsPerDay)
         }
 
-        mutating func add(_ negative: Bool, _ whole: Int, _ fraction: Double, _ unit: Unit) throws(TimeTextError) {
+        mutating func add(_ negative: Bool, _ whole: Int, _ fraction: Double, _ unit: IntervalUnit)
+            throws(TimeTextError)
+        {
             let number = Int64(negative ? -whole : whole)
             let part = negative ? -fraction : fraction
             func clock(_ size: Int64, _ total: inout Total) throws(TimeTextError) {
