@@ -154,7 +154,7 @@ def exports(node, folder):
     node.kill()
     shutil.rmtree(log / "snapshots")
     refused("snapshot import", "dev", node.pipeline, "--data", node.data, "--http", f"127.0.0.1:{node.port}")
-    expect("lost snapshots are named", "lacks files" in node.command("snapshot", "import", good, *offline), True)
+    expect("lost snapshots are named", "files missing" in node.command("snapshot", "import", good, *offline), True)
     totals(node.start(), {"all_sales": (4, 4)})
     print("  a node that had no snapshot left begins from an import")
 

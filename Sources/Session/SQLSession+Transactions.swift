@@ -81,7 +81,8 @@ extension SQLSession {
             let notices: [String] =
                 doubts + [catalog.limited(to: rights).notice(of: operations)].compactMap { $0 }
                 + operations.deployments.compactMap(\.relation.schema).compactMap { backend.copyNotice(of: $0, after) }
-            return StatementResult(.session(tag), notice: notices.isEmpty ? nil : notices.joined(separator: "; "))
+            return StatementResult(
+                .session(tag), notice: notices.isEmpty ? nil : Alike.folded(notices).joined(separator: "; "))
         case .write(let plan):
             var result: StatementResult = try await write(plan, as: running ?? RunningStatement(in: open))
             result.notice = result.notice ?? plan.operations.deployments.first { !$0.relation.isTemporary }?.notice

@@ -107,8 +107,7 @@ struct PlanCommand: AsyncParsableCommand {
             }
             let others: [String] = dispositions.filter { $0["outcome"] == "goes on" }.map { $0.shown("subject") }
             if !others.isEmpty {
-                let more: String = others.count > 20 ? " and \(others.count - 20) more" : ""
-                print("\nThese go on: \(others.prefix(20).joined(separator: ", "))\(more)")
+                print("\nThese go on: \(Alike.list(others, limit: 20))")
             }
             for (aspect, title) in Self.titles where rows.contains(where: { $0["aspect"] == aspect }) {
                 print("\n\(title):")

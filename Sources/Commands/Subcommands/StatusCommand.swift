@@ -1,5 +1,6 @@
 internal import ArgumentParser
 internal import Coordination
+internal import Dataflow
 internal import Foundation
 
 /// `dataprism status`, which shows what a node is doing.
@@ -88,8 +89,15 @@ struct StatusCommand: AsyncParsableCommand {
         table("sink", "sinks", [("rows", { number($0["rows"]) })])
         if !hidden.isEmpty { print("\nreleases keep other versions; --all shows them") }
         let backlogs: [String: [String: Any]] = status["backlogs"] as? [String: [String: Any]] ?? [:]
-        let failures: [String] = (status["views"] as? [String: Any] ?? [:]).keys.filter(isShown).sorted().compactMap {
-            Display.failure(of: TableText.printable($0), rows: (backlogs[$0]?["rows"] as? NSNumber)?.intValue ?? 0)
+        func failedRows(_ view: String) -> Int { (backlogs[view]?["rows"] as? NSNumber)?.intValue ?? 0 }
+        let views: [String] = (status["views"] as? [String: Any] ?? [:]).keys.filter(isShown).sorted()
+        let failing: [String] = views.filter { failedRows($0) > 0 }
+        var failures: [String] = failing.compactMap {
+            Display.failure(of: TableText.printable($0), rows: failedRows($0))
+        }
+        if failing.count > Alike.shownMax {
+            let names: String = TableText.printable(Alike.list(failing))
+            failures = ["rows failed in \(failing.count) views: \(names); see why with: dataprism tail VIEW.dead"]
         }
         let notes = failures + Self.notes(status).flatMap(\.lines)
         if !notes.isEmpty { print("\n" + notes.joined(separator: "\n")) }

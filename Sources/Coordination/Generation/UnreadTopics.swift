@@ -103,9 +103,8 @@ package struct UnreadTopic: Sendable, Hashable, Codable {
             count: known.count, bytes: known.reduce(0) { $0 + $1.bytes }, largest: Array(known.prefix(20)))
         let names: [String] = known.filter { $0.records > 0 }.map { "\"\($0.topic)\"" }
         guard !names.isEmpty else { return status }
-        let more: String = names.count > 5 ? " and \(names.count - 5) more" : ""
         let warning: String =
-            "the log keeps topics that no table reads: \(names.prefix(5).joined(separator: ", "))\(more). dataprism.unread_topics lists them, and DROP TOPIC or DROP UNREAD TOPICS deletes them"
+            "the log keeps topics that no table reads: \(Alike.list(names)). dataprism.unread_topics lists them, and DROP TOPIC or DROP UNREAD TOPICS deletes them"
         status.warnings = (status.warnings ?? []) + [warning]
         return status
     }

@@ -57,8 +57,9 @@ extension ReleaseForecast {
                 "history is missing: \"\(line.name)\" would lose the rows that came from the records up to \(time), because those records were deleted"
             )
         }
-        if !leftAlone.isEmpty { lines.append("left alone: \(leftAlone.joined(separator: ", "))") }
-        return lines + others.map { "also: \($0)" } + rules.map { "rule: \($0)" } + notes.map { "note: \($0)" }
+        if !leftAlone.isEmpty { lines.append("left alone: \(Alike.list(leftAlone, limit: 20))") }
+        return lines + others.map { "also: \($0)" } + rules.map { "rule: \($0)" }
+            + Alike.folded(notes).map { "note: \($0)" }
             + (effects?.lines ?? [])
     }
 }
@@ -67,13 +68,16 @@ extension [ReleaseEffect] {
     fileprivate var lines: [String] {
         guard !isEmpty else { return [] }
         let width: Int = Swift.min(map(\.id.count).max() ?? 0, 32)
+        // Only harmless effects are folded, because a user accepts the others by their ids.
+        let endings: [String?] = Alike.endings(of: map { $0.verdict == .harmless ? $0.text : "" })
         var lines: [String] =
             ["", "effects:"]
-            + map { effect in
+            + zip(self, endings).compactMap { (effect: ReleaseEffect, ending: String?) -> String? in
+                guard let ending else { return nil }
                 let mark: String =
                     [.blocked: "BLOCKED ", .accepted: "accepted"][effect.verdict] ?? "        "
                 let gap = String(repeating: " ", count: Swift.max(width - effect.id.count, 0))
-                return TableText.printable("  \(mark)  \(effect.id)\(gap)  \(effect.text)")
+                return TableText.printable("  \(mark)  \(effect.id)\(gap)  \(effect.text)\(ending)")
             }
         if let consentHint { lines.append("hint: \(consentHint)") }
         return lines
@@ -135,7 +139,7 @@ extension ReleaseOutcome {
         if isBlocked, let diff, diff.effects?.consentHint == nil {
             lines.append("hint: fix it and apply again. If the change is right: dataprism release switch --force")
         }
-        return lines + notes.map { "note: \($0)" } + (effects?.lines ?? [])
+        return lines + Alike.folded(notes).map { "note: \($0)" } + (effects?.lines ?? [])
     }
 }
 

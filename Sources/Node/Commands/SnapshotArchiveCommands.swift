@@ -3,6 +3,7 @@ internal import AsyncHTTPClient
 internal import Commands
 internal import Connectors
 internal import Coordination
+internal import Dataflow
 internal import Foundation
 internal import Glibc
 internal import Log
@@ -109,7 +110,12 @@ extension SnapshotCommand {
             }
             print("the snapshot of epoch \(outcome.epoch) is checked and kept")
             guard !outcome.lost.isEmpty else { return }
-            for epoch in outcome.lost { print("that of epoch \(epoch) lacks files in the place that was used") }
+            let epochs: String = Alike.list(outcome.lost.map { String($0) })
+            print(
+                outcome.lost.count == 1
+                    ? "the snapshot of epoch \(epochs) has files missing from the place of snapshots"
+                    : "\(outcome.lost.count) snapshots have files missing from the place of snapshots: epochs \(epochs)"
+            )
             if offline {
                 print("if you did not expect that, check that --snapshots is what the nodes have, and import again")
             }

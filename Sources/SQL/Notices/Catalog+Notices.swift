@@ -37,8 +37,7 @@ extension Catalog {
         let names: [String] = relations(among: ids).filter { $0.inactive == nil }.map {
             "\($0.kind.word) \(name(of: $0.id))"
         }
-        let more: String = names.count > 20 ? " and \(names.count - 20) more" : ""
-        return names.isEmpty ? nil : "drop cascades to \(names.prefix(20).joined(separator: ", "))\(more)"
+        return names.isEmpty ? nil : "drop cascades to \(Alike.list(names))"
     }
 
     /// Returns the relation that a sink's statement reads. nil for the versions of other relations.
@@ -79,7 +78,7 @@ extension Catalog {
             notices.append(
                 "alert \"\(relation.name)\" reads \"\(name(of: gone))\", so it fires until you replace or drop it")
         }
-        return notices.isEmpty ? nil : notices.joined(separator: "; ")
+        return notices.isEmpty ? nil : Alike.folded(notices).joined(separator: "; ")
     }
 }
 
