@@ -130,7 +130,7 @@ struct ConnectorCommand: AsyncParsableCommand {
     struct Skip: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "skip",
-            abstract: "Makes the refused row that a sink waits at a dead letter, so that the sink goes on.",
+            abstract: "Skips the refused row that blocks a sink, and keeps it as a dead letter.",
             discussion: """
                 Examples:
                   dataprism connector skip revenue_post

@@ -111,7 +111,7 @@ package struct SnapshotLine: Sendable, Hashable, Codable {
                     return start
                 } catch {
                     if error.code == .superseded { throw error }
-                    reason = "that of epoch \(manifest.epoch) cannot be used: \(error.message)"
+                    reason = "the snapshot of epoch \(manifest.epoch) cannot be used: \(error.message)"
                     context.logger.log(
                         level: error.code == .refused ? .warning : .error, "a snapshot cannot be used",
                         metadata: ["epoch": "\(manifest.epoch)", "reason": "\(error.message)"])

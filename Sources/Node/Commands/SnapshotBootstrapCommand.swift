@@ -164,7 +164,10 @@ extension SnapshotCommand {
                 ])
             }
             let lists = [
-                ("the rows of these tables, though views keep what they made of them", bootstrapPlan.emptied),
+                (
+                    "the rows of these tables, though views keep the results that they computed from those rows",
+                    bootstrapPlan.emptied
+                ),
                 (
                     "the rows of these relations, which the snapshot lacks; drop them and create them again",
                     bootstrapPlan.lacking

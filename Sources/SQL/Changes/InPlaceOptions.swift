@@ -129,7 +129,11 @@ package struct InPlaceOptions {
         own.keepsPlugins = true
         let bound: BoundStatement = try statement.bind(own, connectors, style: relation.definitionStyle(in: catalog))
         guard case .create(let new, _) = bound else {
-            throw SQLError(code: .internalError, message: "the statement of \"\(relation.name)\" is no definition")
+            throw SQLError(
+                code: .internalError,
+                message:
+                    "cannot change the options of \"\(relation.name)\", because its stored statement does not create a relation"
+            )
         }
         return new
     }

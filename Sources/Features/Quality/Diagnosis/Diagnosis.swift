@@ -225,13 +225,13 @@ package struct Diagnosis {
 
     private static let inBatch: Cause = Cause(
         kind: .worker, subject: "a worker", finding: "A worker is in the middle of one long piece of work.",
-        advice: "Ask again when it is done, to learn what it was.")
+        advice: "Ask again when the worker has finished, to see which operator took the time.")
 
     private static let waiting: Cause = Cause(
         kind: .log, subject: "the log",
         finding: "The workers are mostly idle: they wait for the log, or for other nodes.",
         advice:
-            "After a start or a recovery, that passes in seconds. Else look at the log's disk or brokers, and at the network."
+            "After a start or a recovery, this ends within seconds. Otherwise check the log's disk or brokers, and the network."
     )
 
     private func otherWork(_ work: Double) -> Cause {
@@ -337,7 +337,7 @@ package struct Diagnosis {
                 Cause(
                     kind: .stopped, subject: survey.name(first.id),
                     finding: "\(name) is not kept up to date\(survey.error(failure, of: first.id)).",
-                    advice: "Fix that, and RESUME it if it is suspended.")
+                    advice: "Fix the cause. If the relation is suspended, RESUME it afterwards.")
             ]
         }
         let loads: [(OperatorID, Measures.Load)] = costliest(of: survey.dependencies.own[first.id] ?? [])
@@ -360,11 +360,11 @@ package struct Diagnosis {
         let (flow, status, name) = (survey.flow(id), measures.connectors[id], survey.quoted(id))
         var cause: Cause = Cause(kind: .source, subject: survey.name(id), finding: "")
         if status?.state == .paused {
-            (cause.finding, cause.advice) = ("The source \(name) is paused.", "ALTER SOURCE … RESUME lets it go on.")
+            (cause.finding, cause.advice) = ("The source \(name) is paused.", "Resume it with ALTER SOURCE … RESUME.")
         } else if flow.failure != nil || status?.isFailing == true {
             cause.finding =
                 "The source \(name) cannot be read\(survey.error(flow.failure ?? status?.lastError, of: id))."
-            cause.advice = "CHECK CONNECTOR looks at the other side."
+            cause.advice = "Run CHECK CONNECTOR to test the system that it reads."
         } else if let behind: Int64 = flow.outside, behind > limit {
             let waiting: String = status?.behind?.records.map { ", with \($0) records" } ?? ""
             cause.finding = "The source \(name) is \(Figure.time(behind)) behind the other side\(waiting)."
@@ -376,11 +376,11 @@ package struct Diagnosis {
             } else if options.contains(where: { $0.name == "tasks" }), status?.behind?.heldBytes == nil {
                 (cause.helps, cause.advice) = (.tasks, "More tasks help. It has \(tasks).")
             } else {
-                cause.advice = "One task reads it, and more cannot. Look at the other side and at the network."
+                cause.advice = "Only one task can read this source. Check the system that it reads, and the network."
             }
         } else if let silence = measures.anomalies.first(where: { $0.table == id && $0.kind == .silent }) {
             cause.finding = survey.allows(.see(id)) ? silence.message + "." : "A source has fallen silent."
-            cause.advice = "Look at its senders."
+            cause.advice = "Check whether the programs that send its records still run."
         } else {
             return nil
         }
@@ -400,7 +400,8 @@ package struct Diagnosis {
                 finding:
                     "Rows wait for \(wait.count) answers of \(survey.quoted(calls.function)), the oldest for \(Figure.time(age)). \(state)",
                 advice: calls.isDown
-                    ? "Fix that. Nothing is lost meanwhile." : "Raise its concurrency, batch or rate_limit.")
+                    ? "Fix the service that the function calls. Nothing is lost meanwhile."
+                    : "Raise its concurrency, batch or rate_limit.")
         }
     }
 
@@ -413,7 +414,7 @@ package struct Diagnosis {
         let name: String = survey.quoted(sink.id)
         var cause: Cause = Cause(kind: .sink, subject: survey.name(sink.id), finding: "")
         if status.state == .paused {
-            (cause.finding, cause.advice) = ("The sink \(name) is paused.", "ALTER SINK … RESUME lets it go on.")
+            (cause.finding, cause.advice) = ("The sink \(name) is paused.", "Resume it with ALTER SINK … RESUME.")
             if sink.orders?.isPaused != true {
                 cause.finding = "The sink \(name) is paused\(survey.error(status.lastError, of: sink.id))."
                 cause.advice = "It goes on when its owner has the rights that it needs. Nothing is lost meanwhile."
@@ -521,7 +522,7 @@ package struct Diagnosis {
                     share: Double(rows) / Double(memory), finding: "\(what).\(total).",
                     helps: isSink ? .nothing : .nodes,
                     advice: isSink
-                        ? "They go when the target takes them."
+                        ? "The memory is freed when the target accepts these changes."
                         : "More nodes help. Or keep fewer rows: see the option keep.")
             ]
         }

@@ -16,9 +16,9 @@ extension Survey {
             let rows: String = count == 1 ? "1 row has" : "\(count) rows have"
             let effect: String =
                 id == holder
-                ? "Nothing tells which results failed rows could change, so all results are held back."
+                ? "It is not known which results these rows could change, so all results are held back."
                 : catalog.state.readsCachedPlan(relation)
-                    ? "A plan that CORRECT … KEEP ROWS has kept may take failed rows for absent."
+                    ? "A plan that CORRECT … KEEP ROWS has kept may treat failed rows as if they did not exist."
                     : "The results that failed rows could change are held back."
             return Cause(
                 kind: .failedRows, subject: name(id),
