@@ -31,7 +31,7 @@ struct DeployedRelation: Sendable, Equatable, Codable {
             let subject: String =
                 relation.isDefinition
                 ? "\(relation.kind.statementName) \(SQLText.typed(relation))"
-                : "\(relation.kind == .sink ? "SINK" : "TABLE") \(SQLText.identifier(relation.name))"
+                : "\(relation.kind == .sink ? "SINK" : "TABLE") \(SQLText.identifier(of: relation))"
             rights[relation.id, default: []].append(
                 "ALTER \(subject) OWNER TO \(SQLText.identifier(owner))"
             )

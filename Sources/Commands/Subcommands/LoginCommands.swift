@@ -56,6 +56,12 @@ struct LoginCommand: AsyncParsableCommand {
             if loggedIn != user, loggedIn != "admin" {
                 // After `ALTER ROLE … SET role`, a session begins with that role as its current user.
                 loggedIn = try await client.row("SELECT session_user")["session_user"]
+            } else if loggedIn != user {
+                // The user's default role may be admin. Then the node lists that user, unlike a node without users.
+                let users: NodeClient.Answer = try await client.request("POST", "/sql", body: "SHOW ALL USERS")
+                guard users.status == 200 else { throw CommandFailure(answer: users.body) }
+                let lines: [Substring] = users.body.split(separator: "\n")
+                if lines.contains(where: { OrderedRow($0)?["name"] == user }) { loggedIn = user }
             }
             guard loggedIn == user else {
                 throw CommandFailure("\(url.text) has no users and asks for no log-in; CREATE USER makes the first one")

@@ -30,7 +30,10 @@ extension Reports {
                 origins.awaitedOrigins.map { (partition: partition, origin: $0.origin, time: $0.highest) }
             }
             let newest: Int64 = (inputs.map(\.time) + partitions.compactMap(\.watermark)).max() ?? .min
-            guard let last = inputs.min(by: { $0.time < $1.time }), last.time < newest else { continue }
+            // A partition to which no sender has written is not to blame while a named sender is behind.
+            let hasSlowSender: Bool = inputs.contains { $0.origin != .unnamed && $0.time < newest }
+            let suspects = inputs.filter { !hasSlowSender || $0.origin != .unnamed || $0.time > Int64.min }
+            guard let last = suspects.min(by: { $0.time < $1.time }), last.time < newest else { continue }
             let name =
                 await inputName(of: last.origin, partition: last.partition, table, topic)
                 ?? "\(last.origin == .unnamed ? "" : "a sender of ")partition \(last.partition) of the table"

@@ -15,14 +15,14 @@ extension Access {
                 guard let relation: Relation = catalog[RelationID(grant.object ?? "")] else { continue }
                 let column: String = grant.column.map { " (\(SQLText.identifier($0)))" } ?? ""
                 grants[relation.id, default: []].insert(
-                    "GRANT \(grant.right.rawValue.uppercased())\(column) ON TABLE \(SQLText.identifier(relation.name)) TO \(SQLText.identifier(role))"
+                    "GRANT \(grant.right.rawValue.uppercased())\(column) ON TABLE \(SQLText.identifier(of: relation)) TO \(SQLText.identifier(role))"
                         + (grant.isOption == nil ? "" : " WITH GRANT OPTION"))
             }
         }
         var all: [RelationID: [String]] = grants.mapValues { $0.sorted() }
         for (id, security) in rowSecurity ?? [:] {
             guard let relation: Relation = catalog[RelationID(id)] else { continue }
-            let name: String = SQLText.identifier(relation.name)
+            let name: String = SQLText.identifier(of: relation)
             let policies: [String] = security.policies.filter { !$0.roles.isEmpty }.map { $0.statement(on: name) }
             let enabling: [String] = security.isEnabled ? ["ALTER TABLE \(name) ENABLE ROW LEVEL SECURITY"] : []
             all[relation.id] = enabling + policies + (all[relation.id] ?? [])

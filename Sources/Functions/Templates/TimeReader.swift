@@ -478,7 +478,7 @@ struct TimeReader {
             month += 1
         }
         if fields.month <= 1 { fields.month = month }
-        if fields.day <= 1 { fields.day = found.dayOfYear - (month > 12 ? before : before) }
+        if fields.day <= 1 { fields.day = found.dayOfYear - before }
         (given.month, given.day) = (true, true)
     }
 }

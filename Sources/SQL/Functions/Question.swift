@@ -7,20 +7,30 @@ package struct Question: Hashable, Sendable {
     package let arguments: [Datum]
     /// The hashes of the arguments, which are the same for all ways to write a value.
     private let key: [UInt64]
+    /// The encoded arguments, one after the other. They tell questions apart whose hashes collide.
+    private let bytes: [UInt8]
 
     package init(_ arguments: [Datum], of parameters: [ColumnSchema]) {
         self.arguments = arguments
-        key = zip(arguments, parameters).map { value, own in
-            KeyEncoder(types: [own.type], equality: .sql).encode(
-                [.repeating(value, type: own.type, count: 1)], count: 1
-            ).hash(at: 0)
+        var hashes: [UInt64] = []
+        var encoded: [UInt8] = []
+        for (value, own) in zip(arguments, parameters) {
+            let encoder = KeyEncoder(types: [own.type], equality: .sql)
+            let keys: EncodedKeys = encoder.encode([.repeating(value, type: own.type, count: 1)], count: 1)
+            hashes.append(keys.hash(at: 0))
+            withExtendedLifetime(keys) {
+                let length: Int = encoder.stride ?? keys.offsets[1]
+                encoded.append(contentsOf: UnsafeBufferPointer<UInt8>(start: keys.bytes, count: length))
+            }
         }
+        key = hashes
+        bytes = encoded
     }
 
     /// Maps the question to a number below `count`. The number is the same on all nodes.
     package func slot(among count: Int) -> Int { Int(key.reduce(0) { $0 &* 31 &+ $1 } % UInt64(count)) }
 
-    package static func == (first: Question, second: Question) -> Bool { first.key == second.key }
+    package static func == (first: Question, second: Question) -> Bool { first.bytes == second.bytes }
 
     package func hash(into hasher: inout Hasher) { hasher.combine(key) }
 }

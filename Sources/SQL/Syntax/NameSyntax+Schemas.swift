@@ -90,6 +90,12 @@ extension SQLText {
         return typed(head.name, in: relation.schemaName) + head.signature.drop { $0 != "(" }
     }
 
+    /// The relation's name in double quotes, after its quoted schema unless that is `public`.
+    package static func identifier(of relation: Relation) -> String {
+        (relation.schemaName == Namespace.standard ? "" : identifier(relation.schemaName) + ".")
+            + identifier(relation.localName)
+    }
+
     /// A name that finds the relation with any search path.
     static func qualified(_ relation: Relation) -> String {
         "\(typed(relation.schemaName)).\(typed(relation.localName))"

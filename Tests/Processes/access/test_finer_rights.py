@@ -240,3 +240,11 @@ def test_a_refusal_names_no_hidden_table(admin, users):
     admin.sql("CREATE TABLE j (x int); ALTER TABLE j RENAME TO secret; GRANT deployer TO ada")
     said = users[0].refusal("CREATE TABLE z (x int) WITH (topic = 'j')")
     assert 'topic "j" exists' in said and "secret" not in said
+
+
+def test_the_rights_of_a_deployed_relation_name_its_schema_apart(admin: User) -> None:
+    admin.sql("""CREATE SCHEMA depot; CREATE TABLE depot.t (a int); GRANT SELECT ON depot.t TO ada;
+        ALTER TABLE depot.t ENABLE ROW LEVEL SECURITY""")
+    told = str(got(admin, "/admin/v1/pipeline"))
+    assert 'GRANT SELECT ON TABLE "depot"."t" TO "ada"' in told and 'ALTER TABLE "depot"."t" ENABLE' in told
+    assert '"depot.t"' not in told

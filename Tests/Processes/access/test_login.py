@@ -259,3 +259,9 @@ def test_provider_that_is_not_what_it_should_be_is_told_in_the_log(closed, folde
             trust(closed, provider, f"p{number}")
             token = provider.token("key", key, "ES256")
             until(told, lambda: bearing(closed, token)["status"] == 401 and told in Path(closed.log_path).read_text())
+
+
+def test_a_user_whose_default_role_is_admin_logs_in(closed, folder):
+    closed.sql("GRANT admin TO ada; ALTER ROLE ada SET role = admin")
+    ada, login = Person(folder / "ada"), ["login", closed.url, "--ca-file", folder / "keys/ca.pem", "--user", "ada"]
+    assert "logged in" in ada.does(*login, typed=PASSWORD + "\n")

@@ -202,3 +202,15 @@ def test_explain_says_which_side_of_a_join_is_only_looked_up(bare: Bare) -> None
     assert "shared with pages" in plan(by_key)
     whole = plan(by_key, "(SHARING false)")
     assert "right looked up in customers" in whole and "shared with" not in whole
+
+
+def test_a_large_join_says_that_only_one_side_drops_old_rows(bare: Bare) -> None:
+    bare.start()
+    for name in "ab":
+        bare.sql(f"CREATE TABLE {name} (id int, at timestamp) WITH (event_time = 'at', lateness = '0 seconds')")
+    bare.sql("CREATE MATERIALIZED VIEW pairs WITH (memory = '1GB') AS SELECT a.id FROM a JOIN b ON a.id = b.id AND a.at >= b.at")
+    bare.sql("TABLE pairs", after=bare.append("b", [{"id": id, "at": "2026-03-01 10:00"} for id in range(10_000)])["token"])
+    size = until("its size", lambda: bare.sql("SELECT memory FROM dataprism.rates WHERE name = 'pairs' AND memory > 100000 AND rows_in = 0"))[0]["memory"]
+    bare.sql(f"ALTER MATERIALIZED VIEW pairs SET (memory = '{size * 3 >> 10}kB')")
+    [cause] = until("a large view", lambda: [row for row in bare.sql("EXPLAIN WHY pairs") if row["problem"] == "large"])
+    assert "Only one of its sides drops old rows" in cause["finding"]

@@ -174,3 +174,12 @@ def test_why_names_the_empty_partition_that_holds_a_window_open(bare: Bare, fold
             until("the partition", lambda name=name, wanted=wanted: wanted in str(bare.sql(f"EXPLAIN WHY {name}_days")))
     finally:
         brokers.stop()
+
+
+def test_why_names_a_silent_sender_before_an_empty_partition(bare: Bare) -> None:
+    bare.start().sql(f"CREATE TABLE t (id int, at timestamp) WITH ({TIMED}, partitions = 8, idle_timeout = '1 day')")
+    close_days(bare, "t")
+    for origin, day in [("north", 1), ("south", 4)]:
+        body = json.dumps(events([day])[0]).encode()
+        assert bare.request("POST", f"/topics/t/records?origin={origin}", body, {"Content-Type": "application/x-ndjson"})[0] // 100 == 2
+    until("the sender", lambda: "held back by a sender of partition" in str(bare.sql("EXPLAIN WHY daily")))

@@ -527,10 +527,13 @@ package struct Diagnosis {
             ]
         }
         let (subject, sources): (String, Set<RelationID>) = (describe(id, load), survey.expirySources(of: node))
-        let end: String =
-            sources.isEmpty
-            ? "Nothing lets it drop old ones."
-            : "It drops old ones as the watermark of \(survey.quoted(sources)) moves."
+        var end: String = "It drops old ones as the watermark of \(survey.quoted(sources)) moves."
+        if sources.isEmpty {
+            end = "Nothing lets it drop old ones."
+        } else if case .join(let join) = node.kind, (join.leftExpiry == nil) != (join.rightExpiry == nil) {
+            end =
+                "Only one of its sides drops old rows as the watermark of \(survey.quoted(sources)) moves. The other side keeps all its rows."
+        }
         let cause: Cause = Cause(
             problem: .large, kind: .operator, subject: subject, share: Double(load.bytes) / Double(memory),
             finding:
