@@ -96,13 +96,13 @@ extension NATSConnector: RetentionReportingConnector {
                 try NATSLink(access).ask("STREAM.INFO.\(name)", absent: [NATSLink.noStream])
             } ?? []
         func limit(_ key: String) -> Int64? {
-            JSONPath.integer("config.\(key)", in: info).flatMap { $0 > 0 ? $0 : nil }
+            FieldPath.integer("config.\(key)", in: info).flatMap { $0 > 0 ? $0 : nil }
         }
         let subject: String = "the NATS stream \"\(name)\""
         guard !info.isEmpty else { return UpstreamRetention(subject, "The server does not have it.") }
         var upstreamRetention = UpstreamRetention(
             subject,
-            JSONPath.text("config.discard", in: info) == "new"
+            FieldPath.text("config.discard", in: info) == "new"
                 ? "Then the stream refuses new messages, or drops those that are too old."
                 : "Then the stream drops messages that were not read. They are lost.")
         upstreamRetention.microseconds = limit("max_age").map { $0 / 1_000 }

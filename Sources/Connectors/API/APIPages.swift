@@ -40,7 +40,8 @@ struct APIPages: Sendable {
 
     /// Returns the records of an answer: an array's elements, a single object, or one object on each line.
     func records(_ answer: APIClient.Answer) throws(ConnectorError) -> [[UInt8]] {
-        var (path, fields): (JSONPath, JSONFields) = (JSONPath(options.text("records") ?? ""), JSONFields())
+        var path = FieldPath(options.text("records") ?? "")
+        var fields = JSONFields()
         let found: [[UInt8]]? = answer.body.withUnsafeBytes { body in
             guard let value: UnsafeRawBufferPointer = path.find(in: body) else { return nil }
             if fields.read(array: value) { return fields.fields.map { Array($0.value) } }
@@ -80,26 +81,26 @@ struct APIPages: Sendable {
             records?.trimmingPrefix("$.").hasPrefix($0) != true
         }
         for name in given.map({ [$0] }) ?? usual {
-            guard let text: Substring = JSONPath.text(name, in: answer.body)?.prefix(200),
+            guard let text: Substring = FieldPath.text(name, in: answer.body)?.prefix(200),
                 !["false", "0", "", "[]", "{}"].contains(String(text.filter { !$0.isWhitespace }))
             else { continue }
             return "\"\(name)\": \(text)"
         }
-        return ["ok", "success"].first { given == nil && JSONPath.text($0, in: answer.body) == "false" }.map {
+        return ["ok", "success"].first { given == nil && FieldPath.text($0, in: answer.body) == "false" }.map {
             "\"\($0)\": false"
         }
     }
 
     /// Whether the answer says that more pages follow. nil if it does not say.
     func hasMore(_ answer: APIClient.Answer) -> Bool? {
-        options.text("more_field").flatMap { JSONPath.text($0, in: answer.body) }.flatMap { Bool($0) }
+        options.text("more_field").flatMap { FieldPath.text($0, in: answer.body) }.flatMap { Bool($0) }
     }
 
     /// Returns the address of the page after `url`, whose answer had `count` records. Returns nil after the last page.
     func next(after url: URL, _ answer: APIClient.Answer, count: Int) -> URL? {
         let more: Bool? = hasMore(answer)
         if more == false { return nil }
-        let named: String? = options.text("next_field").flatMap { JSONPath.text($0, in: answer.body) }
+        let named: String? = options.text("next_field").flatMap { FieldPath.text($0, in: answer.body) }
         switch paging {
         case "link":
             let link: String? = options.text("next_field") == nil ? Self.link(in: answer.headers) : named

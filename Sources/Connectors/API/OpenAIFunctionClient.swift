@@ -136,12 +136,12 @@ final class OpenAIFunctionClient: FunctionClient {
         Datum, CallFailure
     >] {
         let found: [Result<Datum, CallFailure>]? = reply.body.withUnsafeBytes { whole in
-            var list = JSONPath("data")
+            var list = FieldPath("data")
             var fields = JSONFields()
             guard list.find(in: whole).map({ fields.read(array: $0) }) == true else { return nil }
-            var path = JSONPath("embedding")
+            var path = FieldPath("embedding")
             return Self.ordered(fields.fields.map(\.value), by: nil).map { answer in
-                guard let value: UnsafeRawBufferPointer = path.find(in: answer), JSONPath.unquoted(value) != nil else {
+                guard let value: UnsafeRawBufferPointer = path.find(in: answer), FieldPath.unquoted(value) != nil else {
                     return .failure(CallFailure(.lasting, "the answer has no embedding"))
                 }
                 return Result { () throws(RowError) in try ServiceClient.value(value, as: result.type) }.mapError {
@@ -162,7 +162,7 @@ final class OpenAIFunctionClient: FunctionClient {
     }
 
     private func chat(in reply: ServiceClient.Reply) throws(CallFailure) -> Result<Datum, CallFailure> {
-        guard JSONPath.text("choices", in: reply.body) != nil else {
+        guard FieldPath.text("choices", in: reply.body) != nil else {
             var failure = CallFailure(.passing, "the answer has no choices when \(reply.shown)")
             failure.isUnclear = true
             throw failure
@@ -171,12 +171,12 @@ final class OpenAIFunctionClient: FunctionClient {
         {
             return .failure(CallFailure(.lasting, "\(flaw); \(reply.shown)"))
         }
-        let content: String = JSONPath.text("choices[0].message.content", in: reply.body) ?? ""
+        let content: String = FieldPath.text("choices[0].message.content", in: reply.body) ?? ""
         guard result.type != .text else {
             return content.utf8.contains(0)
                 ? .failure(CallFailure(.lasting, "the result has a byte 0")) : .success(.text(content))
         }
-        var path = JSONPath("result")
+        var path = FieldPath("result")
         return Array(content.utf8).withUnsafeBytes { whole in
             // A service may ignore the schema.
             let isWrapped: Bool = client.options.text("schema") == nil && Self.schema(of: result.type) != nil
@@ -191,14 +191,15 @@ final class OpenAIFunctionClient: FunctionClient {
     ///
     /// - Parameter choice: the common prefix of the JSON paths, such as `choices[0].`.
     static func flaw(of answer: [UInt8], choice: String, content: String, _ type: DataType) -> String? {
-        if let end: String = JSONPath.text(choice + "finish_reason", in: answer), !normalEnds.contains(end.lowercased())
+        if let end: String = FieldPath.text(choice + "finish_reason", in: answer),
+            !normalEnds.contains(end.lowercased())
         {
             return "the model did not finish its answer (finish_reason \"\(end.prefix(40))\")"
         }
-        if JSONPath.text(choice + "message.refusal", in: answer)?.isEmpty == false {
+        if FieldPath.text(choice + "message.refusal", in: answer)?.isEmpty == false {
             return "the model refuses to answer"
         }
-        if let text: String = JSONPath.text(choice + content, in: answer),
+        if let text: String = FieldPath.text(choice + content, in: answer),
             type == .text || !text.allSatisfy(\.isWhitespace)
         {
             return nil
@@ -211,10 +212,10 @@ final class OpenAIFunctionClient: FunctionClient {
     /// - Parameter position: the JSON path to an answer's position. With nil, the field `index` is used, which all
     /// answers may lack.
     static func ordered(_ answers: [UnsafeRawBufferPointer], by position: String?) -> [UnsafeRawBufferPointer] {
-        var path = JSONPath(position ?? "index")
+        var path = FieldPath(position ?? "index")
         // Gemini leaves out a 0.
         let places: [Int?] = answers.map {
-            path.find(in: $0).flatMap(JSONPath.text(of:)).flatMap { Int($0) } ?? (position == nil ? 0 : nil)
+            path.find(in: $0).flatMap(FieldPath.text(of:)).flatMap { Int($0) } ?? (position == nil ? 0 : nil)
         }
         guard position != nil || Set(places).count > 1 else { return answers }
         let placed: [Int?: UnsafeRawBufferPointer] = Dictionary(zip(places, answers)) { $1 }

@@ -365,7 +365,7 @@ final class PolledSplit {
     /// The value of a record's cursor. nil if the source has no cursor, or the field is neither a number nor a time.
     private func cursor(of record: [UInt8]) -> CursorValue? {
         guard record.first != 0,
-            let text: String = options.text("cursor_field").flatMap({ JSONPath.text($0, in: record) })
+            let text: String = options.text("cursor_field").flatMap({ FieldPath.text($0, in: record) })
         else { return nil }
         return Self.number(text).map { ($0, false) } ?? Self.time(text).map { ($0, true) }
     }
@@ -414,7 +414,7 @@ final class PolledSplit {
         var id: String = "#\(hash)"
         if options.text("mode") == "state" {
             id = key(of: record) ?? id
-        } else if let own: String = options.text("id_field").flatMap({ JSONPath.text($0, in: record) }) {
+        } else if let own: String = options.text("id_field").flatMap({ FieldPath.text($0, in: record) }) {
             id = "=" + own
             // Without a key, a change of other fields must not make a second row.
             if table.schema.primaryKey.isEmpty { hash = 0 }

@@ -120,7 +120,7 @@ final class ServiceClient: Sendable {
 
     static func value(_ written: UnsafeRawBufferPointer, as type: DataType) throws(RowError) -> Datum {
         let json: UnsafeRawBufferPointer = .init(rebasing: written.prefix((written.lastIndex { $0 > 0x20 } ?? -1) + 1))
-        guard !json.isEmpty, let text: String = JSONPath.text(of: json) else { return .null }
+        guard !json.isEmpty, let text: String = FieldPath.text(of: json) else { return .null }
         var fields: JSONFields = JSONFields()
         if let element: DataType = type.element, fields.read(array: json) {
             return .array(try fields.fields.map { own throws(RowError) in try value(own.value, as: element) }, element)

@@ -40,9 +40,8 @@ struct ServiceFunctionClient: FunctionClient {
 
     private func values(in body: [UInt8], count: Int, shown: String) throws(CallFailure) -> [Result<Datum, CallFailure>]
     {
-        var (list, path): (JSONPath, JSONPath) = (
-            JSONPath(options.text("records") ?? ""), JSONPath(options.text("result") ?? "")
-        )
+        var list = FieldPath(options.text("records") ?? "")
+        var path = FieldPath(options.text("result") ?? "")
         let found: [Result<Datum, CallFailure>] = body.withUnsafeBytes { whole in
             var (answers, fields): ([UnsafeRawBufferPointer], JSONFields) = ([whole], JSONFields())
             if isBatch {

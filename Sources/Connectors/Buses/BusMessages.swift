@@ -115,7 +115,7 @@ final class BusMessages {
     private let isText: Bool
     /// Whether the table wants each body as it is.
     private let isRaw: Bool
-    private var idField: JSONPath?
+    private var idField: FieldPath?
     private let idHeader: [UInt8]?
     /// The id of the next message.
     private var id: UInt64?
@@ -137,7 +137,7 @@ final class BusMessages {
         (reader, builder, parts) = (format.reader(input), RecordBuilder(input), named.map(\.part))
         schemas = reader as? SchemaReader
         (isText, isRaw) = (format.description.isText, schema.formatName == "raw")
-        idField = schema.options["id_field"].map(JSONPath.init)
+        idField = schema.options["id_field"].map(FieldPath.init)
         idHeader = schema.options["id_header"].map { Array($0.utf8) }
         keepsHeaders = parts.contains(.headers)
         wantsHeaders = keepsHeaders || idHeader != nil
@@ -155,7 +155,7 @@ final class BusMessages {
         if let idHeader, name.elementsEqual(idHeader) {
             var text: [UInt8] = []
             if value == nil { append(&text) }
-            id = value.map(Self.hash) ?? text.withUnsafeBytes { JSONPath.unquoted($0).flatMap(Self.hash) }
+            id = value.map(Self.hash) ?? text.withUnsafeBytes { FieldPath.unquoted($0).flatMap(Self.hash) }
         }
         guard keepsHeaders else { return }
         if !headers.isEmpty { headers.append(UInt8(ascii: ",")) }
@@ -226,7 +226,7 @@ final class BusMessages {
         let length: RecordSet.Lengths = RecordSet.Lengths(reading: body, key: key, with: reader, into: &builder)
         if idField != nil {
             id = builder.bytes.withUnsafeBytes {
-                idField?.find(in: UnsafeRawBufferPointer(rebasing: $0[start...])).flatMap(JSONPath.unquoted)
+                idField?.find(in: UnsafeRawBufferPointer(rebasing: $0[start...])).flatMap(FieldPath.unquoted)
                     .flatMap(Self.hash)
             }
         }

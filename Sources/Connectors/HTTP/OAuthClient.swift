@@ -40,9 +40,9 @@ struct OAuthClient: Sendable {
                 form["client_secret"] = secret
             }
             guard let body: [UInt8] = try await post(headers, S3Location.query(form)),
-                let text: String = JSONPath.text("access_token", in: body)
+                let text: String = FieldPath.text("access_token", in: body)
             else { continue }
-            let seconds: Int64 = min(max(JSONPath.integer("expires_in", in: body) ?? 3600, 0), 86_400)
+            let seconds: Int64 = min(max(FieldPath.integer("expires_in", in: body) ?? 3600, 0), 86_400)
             return Token(text: text, renewalTime: WallClock.microseconds + seconds * 900_000)
         }
         return nil

@@ -159,13 +159,13 @@ package struct Webhook: Sendable, Equatable {
             return claim.signatures.contains { $0.count == code.count && CRYPTO_memcmp($0, code, code.count) == 0 }
         }
         guard fits else { throw Refusal(reason: "the signature does not fit the body and the secret") }
-        if scheme == .slack, JSONPath.text("type", in: body) == "url_verification" {
-            return Delivery(challenge: JSONPath.text("challenge", in: body) ?? "")
+        if scheme == .slack, FieldPath.text("type", in: body) == "url_verification" {
+            return Delivery(challenge: FieldPath.text("challenge", in: body) ?? "")
         }
         let usual: String? =
             deliveryHeader != nil ? nil : scheme == .stripe ? "id" : scheme == .slack ? "event_id" : nil
         let payload: [UInt8]? = scheme == .github || scheme == .slack ? Self.payload(ofForm: body) : nil
-        let id: String? = (deliveryField ?? usual).flatMap { JSONPath.text($0, in: payload ?? body) } ?? claim.id
+        let id: String? = (deliveryField ?? usual).flatMap { FieldPath.text($0, in: payload ?? body) } ?? claim.id
         guard let id, !id.isEmpty else { return Delivery(payload: payload) }
         let hash: [UInt8] = Array(id.utf8).withUnsafeBytes(SHA256.hash)
         return Delivery(key: "webhook." + Base64.encode(hash), payload: payload)

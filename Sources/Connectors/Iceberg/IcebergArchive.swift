@@ -38,7 +38,7 @@ package struct IcebergArchive: ArchiveLocation {
             let (table, isNew): (IcebergTable, Bool) = try await open(fields)
             var old: [String: IcebergFile] = [:]
             for file in try await table.files(of: table.current) { old[file.path] = file }
-            var change = IcebergTable.Change(marks: [Self.editionName: .text("\(edition)")])
+            var change = IcebergTable.Change(marks: [Self.editionName: .string("\(edition)")])
             var new: [(segment: ArchiveSegment, file: IcebergFile)] = []
             for segment in segments where old.removeValue(forKey: store.address + segment.name) == nil {
                 var file = IcebergFile(path: store.address + segment.name, rows: segment.rows, bytes: segment.bytes)
@@ -59,7 +59,7 @@ package struct IcebergArchive: ArchiveLocation {
             {
                 try await table.commit(change, as: fields)
             }
-            let all: [JSONTree] = table.ancestors
+            let all: [JSON] = table.ancestors
             let young: Int = all.prefix(Self.snapshotsMax).count { $0["timestamp-ms"].integer ?? 0 >= time / 1000 }
             let needed: Set<String> = try await table.expire(
                 allBut: Array(all.prefix(young + 1)), in: ["metadata/"], sweeps: isNew)

@@ -14,12 +14,12 @@ struct IcebergBinding: Equatable, Codable {
     /// Compares the table's fields with our columns. It takes the changes that a release has accepted.
     ///
     /// - Parameter ids: the field of each of our columns.
-    mutating func follow(_ fields: [JSONTree], for schema: TableSchema, _ ids: inout [String: Int]) -> [SchemaChange] {
+    mutating func follow(_ fields: [JSON], for schema: TableSchema, _ ids: inout [String: Int]) -> [SchemaChange] {
         var changes: [SchemaChange] = []
         var taken: Set<Int?> = []
         for own in schema.received.columns {
-            let namesake: JSONTree? = fields.first { $0["name"].string?.lowercased() == own.name.lowercased() }
-            var known: JSONTree? = fields.first { $0["id"].integer == ids[own.name] }
+            let namesake: JSON? = fields.first { $0["name"].string?.lowercased() == own.name.lowercased() }
+            var known: JSON? = fields.first { $0["id"].integer == ids[own.name] }
             taken.formUnion([namesake, known].map { $0?["id"].integer })
             guard let id: Int = ids[own.name] else { continue }
             var change: SchemaChange?
@@ -49,7 +49,7 @@ struct IcebergBinding: Equatable, Codable {
         }
         let aliases: [String: String] = schema.lineage?.fields.aliases ?? [:]
         let declined = DeclinedColumns(schema)
-        let others: [JSONTree] = fields.filter {
+        let others: [JSON] = fields.filter {
             !taken.contains($0["id"].integer) && aliases[$0["name"].string ?? ""] == nil
                 && IcebergProjection.unsupported(in: $0["type"]) == nil && !declined.contains($0["name"].string ?? "")
         }
@@ -62,7 +62,7 @@ struct IcebergBinding: Equatable, Codable {
 
     /// Call it before records are written with these fields. Returns whether earlier ones have the values of another
     /// field under the name of one of our columns, so that the table must be copied again.
-    mutating func log(_ fields: [String: JSONTree], for schema: TableSchema) -> Bool {
+    mutating func log(_ fields: [String: JSON], for schema: TableSchema) -> Bool {
         let numbers: [String: Int] = fields.compactMapValues { $0["id"].integer }
         let isStale: Bool = schema.received.columns.contains {
             logged[$0.name] ?? numbers[$0.name] != numbers[$0.name] || logged[$0.name.lowercased()] == Self.declinedID
@@ -72,11 +72,11 @@ struct IcebergBinding: Equatable, Codable {
         return isStale
     }
 
-    private static func column(_ field: JSONTree, as own: ColumnSchema?) -> ColumnSchema {
+    private static func column(_ field: JSON, as own: ColumnSchema?) -> ColumnSchema {
         var column: ColumnSchema = IcebergSchema.column(field)
         column.name = own?.name ?? column.name
         column.isNullable = own?.isNullable ?? true
-        let text: String = field["initial-default"].string ?? field["initial-default"].json
+        let text: String = field["initial-default"].string ?? field["initial-default"].sortedText
         if own == nil, field["initial-default"] != .null, column.type != .bytea,
             case .success(let value) = Result(catching: { try TextFormat.parse(text, as: column.type) })
         {

@@ -6,14 +6,14 @@ internal import Log
 /// this with files alone, and ``RESTCatalog`` asks a server. Each call returns the current metadata.
 protocol IcebergCatalog: AnyObject {
     /// Returns the table's metadata, or nil if there is no such table.
-    func load() async throws -> JSONTree?
-    func create(_ draft: IcebergTable.Draft) async throws -> JSONTree
+    func load() async throws -> JSON?
+    func create(_ draft: IcebergTable.Draft) async throws -> JSON
 
     /// Commits updates. Throws a `conflict` if the table has changed since `base`. After any error, the commit may have
     /// happened.
     ///
     /// - Parameter updates: the updates, in the form of Iceberg's REST protocol.
-    func commit(_ updates: [JSONTree], on base: JSONTree) async throws -> JSONTree
+    func commit(_ updates: [JSON], on base: JSON) async throws -> JSON
 
     /// Where a table with this location may have files.
     func files(at location: String) async throws -> any FileStore
@@ -23,7 +23,7 @@ protocol IcebergCatalog: AnyObject {
 /// committed version N, as in Iceberg's Hadoop tables.
 final class FolderCatalog: IcebergCatalog {
     private let store: any FileStore
-    private var known: (version: Int, metadata: JSONTree)?
+    private var known: (version: Int, metadata: JSON)?
     private let writes: Bool
 
     private static let hint: String = "metadata/version-hint.text"
@@ -48,7 +48,7 @@ final class FolderCatalog: IcebergCatalog {
         }.max { $0 < $1 }
     }
 
-    func load() async throws -> JSONTree? {
+    func load() async throws -> JSON? {
         guard let (version, name) = Self.newest(among: try await store.list("metadata/v").keys) else {
             known = nil
             guard try await store.list("metadata/").keys.contains(where: { $0.hasSuffix(".metadata.json") }) else {
@@ -74,33 +74,33 @@ final class FolderCatalog: IcebergCatalog {
         if writes, known?.version != version {
             try await store.write(Array("\(version)".utf8), as: Self.hint, isNew: false)
         }
-        known = (version, try LakeError.naming(store.address + name) { try JSONTree(parsing: bytes) })
+        known = (version, try LakeError.naming(store.address + name) { try JSON(parsing: bytes) })
         return known?.metadata
     }
 
-    func create(_ draft: IcebergTable.Draft) async throws -> JSONTree {
-        let zero: JSONTree = .number(0)
-        var table: JSONTree = [
-            "format-version": .number(2), "table-uuid": .text(UUID().uuidString.lowercased()),
-            "location": .text(String(store.address.dropLast())),
-            "last-partition-id": .number(999 + draft.partitions.count), "current-snapshot-id": .number(-1),
-            "properties": .object(draft.properties), "snapshots": [],
+    func create(_ draft: IcebergTable.Draft) async throws -> JSON {
+        let zero: JSON = .int(0)
+        var table: JSON = [
+            "format-version": .int(2), "table-uuid": .string(UUID().uuidString.lowercased()),
+            "location": .string(String(store.address.dropLast())),
+            "last-partition-id": .int(999 + draft.partitions.count), "current-snapshot-id": .int(-1),
+            "properties": .dictionary(draft.properties), "snapshots": [],
             "refs": [:],
         ]
         for name in ["last-sequence-number", "default-spec-id", "default-sort-order-id"] { table[name] = zero }
-        table["partition-specs"] = [["spec-id": zero, "fields": .list(draft.partitions)]]
+        table["partition-specs"] = [["spec-id": zero, "fields": .array(draft.partitions)]]
         table["sort-orders"] = [["order-id": zero, "fields": []]]
         return try await commit(IcebergTable.updates(adding: draft.schema, after: 0), on: table)
     }
 
-    func commit(_ updates: [JSONTree], on base: JSONTree) async throws -> JSONTree {
-        var table: JSONTree = base
-        table["last-updated-ms"] = .number(
+    func commit(_ updates: [JSON], on base: JSON) async throws -> JSON {
+        var table: JSON = base
+        table["last-updated-ms"] = .int(
             max(Int(WallClock.microseconds / 1000), base["last-updated-ms"].integer ?? 0))
         table["metadata-log"] = []
         for update in updates { Self.apply(update, to: &table) }
         let version: Int = (known?.version ?? 0) + 1
-        try await store.write(Array(table.json.utf8), as: Self.name(version), isNew: true)
+        try await store.write(Array(table.sortedText.utf8), as: Self.name(version), isNew: true)
         // The version's number may have been free only because an old file with that number was cleaned up.
         let names: [String] = Array(try await store.list("metadata/v").keys)
         guard Self.newest(among: names)?.version == version else {
@@ -115,7 +115,7 @@ final class FolderCatalog: IcebergCatalog {
         return table
     }
 
-    private static func apply(_ update: JSONTree, to table: inout JSONTree) {
+    private static func apply(_ update: JSON, to table: inout JSON) {
         switch update["action"].string {
         case "add-schema":
             table["schemas"].elements.append(update["schema"])
@@ -127,18 +127,19 @@ final class FolderCatalog: IcebergCatalog {
             table["snapshots"].elements.append(update["snapshot"])
             table["last-sequence-number"] = update["snapshot"]["sequence-number"]
         case "set-snapshot-ref":
-            let (id, time): (JSONTree, JSONTree) = (update["snapshot-id"], table["last-updated-ms"])
+            let id: JSON = update["snapshot-id"]
+            let time: JSON = table["last-updated-ms"]
             table["current-snapshot-id"] = id
-            table["refs"]["main"] = .object(update.members.filter { !["action", "ref-name"].contains($0.key) })
+            table["refs"]["main"] = .dictionary(update.members.filter { !["action", "ref-name"].contains($0.key) })
             table["snapshot-log"].elements.append(["snapshot-id": id, "timestamp-ms": time])
         case "remove-snapshots":
             for list in ["snapshots", "snapshot-log"] {
                 table[list].elements.removeAll { update["snapshot-ids"].elements.contains($0["snapshot-id"]) }
             }
-            let used: [JSONTree] = table["snapshots"].elements.map { $0["schema-id"] } + [table["current-schema-id"]]
+            let used: [JSON] = table["snapshots"].elements.map { $0["schema-id"] } + [table["current-schema-id"]]
             table["schemas"].elements.removeAll { !used.contains($0["schema-id"]) }
         case "set-properties": for (name, value) in update["updates"].members { table["properties"][name] = value }
-        default: preconditionFailure("an unknown update: \(update.json)")
+        default: preconditionFailure("an unknown update: \(update.sortedText)")
         }
     }
 }

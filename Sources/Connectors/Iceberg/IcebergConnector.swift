@@ -70,9 +70,8 @@ struct IcebergConnector: ConnectorKind {
             if let positions: [String: [UInt8]] = probe.positions {
                 return try Self.compare(probe.subject, with: table, positions)
             }
-            let (fields, key): ([JSONTree], [JSONTree]) = (
-                table.schema["fields"].elements, table.schema["identifier-field-ids"].elements
-            )
+            let fields: [JSON] = table.schema["fields"].elements
+            let key: [JSON] = table.schema["identifier-field-ids"].elements
             findings.columns = FoundColumns(
                 fields.map(IcebergSchema.column),
                 key: fields.filter { key.contains($0["id"]) }.compactMap { $0["name"].string })

@@ -40,11 +40,11 @@ final class IcebergDifference {
 
     /// Whether a snapshot is an append or a compaction. Some writers give these labels to other snapshots too, so the
     /// files are checked as well.
-    static func keepsAllRows(_ snapshot: JSONTree, of table: IcebergTable) async throws -> Bool {
+    static func keepsAllRows(_ snapshot: JSON, of table: IcebergTable) async throws -> Bool {
         let id: Int? = snapshot["snapshot-id"].integer
         let label: String? = snapshot["summary"]["operation"].string
         guard label == "append" || label == "replace" else { return false }
-        guard let parent: JSONTree = table.snapshot(snapshot["parent-snapshot-id"].integer) else {
+        guard let parent: JSON = table.snapshot(snapshot["parent-snapshot-id"].integer) else {
             return try await table.manifests(of: snapshot).contains { $0.removesRows(in: id) } == false
                 || label == "replace"
         }
@@ -59,7 +59,7 @@ final class IcebergDifference {
     }
 
     /// - Parameter key: the ids of the fields that tell rows apart, if any do.
-    init(from done: Int?, to next: JSONTree?, of table: IcebergTable, key: Set<Int>, deletesMax: Int) async throws {
+    init(from done: Int?, to next: JSON?, of table: IcebergTable, key: Set<Int>, deletesMax: Int) async throws {
         self.table = table
         self.key = key.sorted()
         self.deletesMax = deletesMax
@@ -98,7 +98,7 @@ final class IcebergDifference {
             }
         }
         let losing: [IcebergFile] = parts.filter { $0.isRemoved && $0.file.content == .data }.map(\.file)
-        let types: [Int: JSONTree] = Dictionary(uniqueKeysWithValues: key.map { ($0, table.field($0)["type"]) })
+        let types: [Int: JSON] = Dictionary(uniqueKeysWithValues: key.map { ($0, table.field($0)["type"]) })
         for file in new
         where !key.isEmpty && file.content == .data && paths[0].contains(file.path)
             && losing.contains(where: { $0.mayShare(types, with: file) })
@@ -206,10 +206,10 @@ final class IcebergDifference {
             else {
                 throw LakeError(
                     .lasting,
-                    "\(file.path) lacks the column \(table.field(id)["name"].json), by which rows are deleted; let the table's writer compact it"
+                    "\(file.path) lacks the column \(table.field(id)["name"].sortedText), by which rows are deleted; let the table's writer compact it"
                 )
             }
-            return (own.names.keys.first, own.constants[""]?.json ?? "null")
+            return (own.names.keys.first, own.constants[""]?.sortedText ?? "null")
         }
         let places: [Int?] = fields.map(\.place)
         guard file.content == .data || !ids.isEmpty && !places.contains(nil) else {

@@ -35,7 +35,7 @@ struct IcebergFile: Sendable {
     /// Returns false if the two files' bounds show that no two of their rows agree in these fields.
     ///
     /// - Parameter types: the fields' types, by their ids.
-    func mayShare(_ types: [Int: JSONTree], with other: IcebergFile) -> Bool {
+    func mayShare(_ types: [Int: JSON], with other: IcebergFile) -> Bool {
         func number(_ bytes: [UInt8]) -> Int {
             bytes.reversed().reduce(bytes.last ?? 0 < 0x80 ? 0 : -1) { $0 << 8 | Int($1) }
         }
@@ -67,7 +67,7 @@ struct IcebergManifest: Sendable {
             ("null_value_counts", 110, 121, \.nulls), ("nan_value_counts", 137, 138, \.nans),
         ]
 
-    private static let numberFields: [(name: String, id: Int, type: JSONTree)] = [
+    private static let numberFields: [(name: String, id: Int, type: JSON)] = [
         ("manifest_length", 501, "long"), ("partition_spec_id", 502, "int"), ("content", 517, "int"),
         ("sequence_number", 515, "long"),
         ("min_sequence_number", 516, "long"), ("added_snapshot_id", 503, "long"), ("added_files_count", 504, "int"),
@@ -121,8 +121,8 @@ struct IcebergManifest: Sendable {
             }
             let partitions: [IcebergPartitions.Summary] = (record["partitions"]?.elements ?? []).map { own in
                 IcebergPartitions.Summary(
-                    hasNull: own["contains_null"].map { JSONTree(json: $0) } != .word("false"),
-                    hasNaN: own["contains_nan"].map { JSONTree(json: $0) } != .word("false"),
+                    hasNull: own["contains_null"].map { JSON(json: $0) } != .boolean(false),
+                    hasNaN: own["contains_nan"].map { JSON(json: $0) } != .boolean(false),
                     lower: bytes(of: own["lower_bound"]), upper: bytes(of: own["upper_bound"]))
             }
             all.append(
@@ -169,19 +169,19 @@ struct IcebergManifest: Sendable {
 
     // MARK: Writing
 
-    private static func record(_ name: String, _ fields: [(name: String, id: Int, type: JSONTree)]) -> JSONTree {
-        let all: [JSONTree] = fields.map { field in
-            var members: [String: JSONTree] = [
-                "name": .text(field.name), "field-id": .number(field.id), "type": field.type,
+    private static func record(_ name: String, _ fields: [(name: String, id: Int, type: JSON)]) -> JSON {
+        let all: [JSON] = fields.map { field in
+            var members: [String: JSON] = [
+                "name": .string(field.name), "field-id": .int(field.id), "type": field.type,
             ]
-            if !field.type.elements.isEmpty { members["default"] = JSONTree.null }
-            return .object(members)
+            if !field.type.elements.isEmpty { members["default"] = JSON.null }
+            return .dictionary(members)
         }
-        return ["type": "record", "name": .text(name), "fields": .list(all)]
+        return ["type": "record", "name": .string(name), "fields": .array(all)]
     }
 
     private static func entrySchema(_ spec: IcebergPartitions) -> String {
-        func map(_ key: Int, to type: JSONTree = "bytes") -> JSONTree {
+        func map(_ key: Int, to type: JSON = "bytes") -> JSON {
             [
                 "null",
                 [
@@ -190,7 +190,7 @@ struct IcebergManifest: Sendable {
                 ],
             ]
         }
-        let file: JSONTree = record(
+        let file: JSON = record(
             "r2",
             [
                 ("content", 134, "int"), ("file_path", 100, "string"), ("file_format", 101, "string"),
@@ -200,22 +200,22 @@ struct IcebergManifest: Sendable {
                 ("lower_bounds", 125, map(126)), ("upper_bounds", 128, map(129)),
                 ("split_offsets", 132, list(of: "long", id: 133)), ("sort_order_id", 140, ["null", "int"]),
             ])
-        let number: JSONTree = ["null", "long"]
+        let number: JSON = ["null", "long"]
         return record(
             "manifest_entry",
             [
                 ("status", 0, "int"), ("snapshot_id", 1, number), ("sequence_number", 3, number),
                 ("file_sequence_number", 4, number), ("data_file", 2, file),
             ]
-        ).json
+        ).sortedText
     }
 
-    private static func list(of items: JSONTree, id: Int) -> JSONTree {
-        ["null", ["type": "array", "items": items, "element-id": .number(id)]]
+    private static func list(of items: JSON, id: Int) -> JSON {
+        ["null", ["type": "array", "items": items, "element-id": .int(id)]]
     }
 
     private static let listSchema: String = {
-        let summary: JSONTree = record(
+        let summary: JSON = record(
             "r508",
             [
                 ("contains_null", 509, "boolean"), ("contains_nan", 518, ["null", "boolean"]),
@@ -224,7 +224,7 @@ struct IcebergManifest: Sendable {
         return record(
             "manifest_file",
             [("manifest_path", 500, "string")] + numberFields + [("partitions", 507, list(of: summary, id: 508))]
-        ).json
+        ).sortedText
     }()
 
     private static func packed(_ records: [[UInt8]], _ schema: String, _ notes: [String: String]) throws -> [UInt8] {
@@ -254,7 +254,7 @@ struct IcebergManifest: Sendable {
     /// - Parameter entries: only data files, or only delete files.
     static func make(
         _ entries: [(status: Status, file: IcebergFile)], at path: String, snapshot: Int, sequence: Int,
-        schema: JSONTree, spec: IcebergPartitions
+        schema: JSON, spec: IcebergPartitions
     )
         throws -> (IcebergManifest, [UInt8])
     {
@@ -291,8 +291,8 @@ struct IcebergManifest: Sendable {
         let bytes: [UInt8] = try packed(
             records, entrySchema(spec),
             [
-                "schema": schema.json, "schema-id": schema["schema-id"].json,
-                "partition-spec": JSONTree.list(spec.fields).json,
+                "schema": schema.sortedText, "schema-id": schema["schema-id"].sortedText,
+                "partition-spec": JSON.array(spec.fields).sortedText,
                 "partition-spec-id": "\(spec.id)", "content": isData ? "data" : "deletes",
             ])
         let kinds: [[IcebergFile]] = [Status.added, .existing, .deleted].map { status in

@@ -5,7 +5,7 @@ internal import Lake
 /// It also parses the option `partition_by`, and encodes partition values for manifests.
 struct IcebergPartitions {
     let id: Int
-    let fields: [JSONTree]
+    let fields: [JSON]
     private let transforms: [PartitionTransform]
 
     /// The most partitions that one batch may touch. The limit exists because each partition gets a file of its own.
@@ -20,11 +20,11 @@ struct IcebergPartitions {
         }
     }
 
-    private static func transform(_ name: String, of field: JSONTree) throws -> PartitionTransform {
+    private static func transform(_ name: String, of field: JSON) throws -> PartitionTransform {
         guard let found = PartitionTransform(name, of: IcebergSchema.column(field).type) else {
             throw LakeError(
                 .lasting,
-                "a sink cannot partition by \(name) of column \(field["name"].json), which is \(field["type"].json); choose other partitions"
+                "a sink cannot partition by \(name) of column \(field["name"].sortedText), which is \(field["type"].sortedText); choose other partitions"
             )
         }
         return found
@@ -51,13 +51,13 @@ struct IcebergPartitions {
     }
 
     /// The fields of a spec for the option `partition_by`.
-    static func fields(_ option: String, over schema: JSONTree) throws -> [JSONTree] {
+    static func fields(_ option: String, over schema: JSON) throws -> [JSON] {
         var taken: Set<String?> = []
         return try terms(of: option).enumerated().map { place, term in
             let words: [String] = term.words
             let name: String = term.transform
             guard words.count <= 3,
-                let source: JSONTree = schema["fields"].elements.first(where: { $0["name"].string == words.last })
+                let source: JSON = schema["fields"].elements.first(where: { $0["name"].string == words.last })
             else {
                 throw LakeError(
                     .lasting,
@@ -74,8 +74,8 @@ struct IcebergPartitions {
                     "partition_by needs the name \"\(label)\", which a column or another partition has; leave one out")
             }
             return [
-                "source-id": source["id"], "field-id": .number(1000 + place), "transform": .text(name),
-                "name": .text(label),
+                "source-id": source["id"], "field-id": .int(1000 + place), "transform": .string(name),
+                "name": .string(label),
             ]
         }
     }
@@ -108,7 +108,7 @@ struct IcebergPartitions {
     // MARK: In manifests
 
     /// Returns the field's name in the few characters that Avro allows in names.
-    private static func name(of field: JSONTree) -> String {
+    private static func name(of field: JSON) -> String {
         (field["name"].string ?? "").unicodeScalars.enumerated().map { place, sign in
             if ("0"..."9").contains(sign) { return place == 0 ? "_\(sign)" : String(sign) }
             return sign.properties.isAlphabetic || sign == "_"
@@ -116,17 +116,17 @@ struct IcebergPartitions {
         }.joined()
     }
 
-    var avroFields: [(name: String, id: Int, type: JSONTree)] {
+    var avroFields: [(name: String, id: Int, type: JSON)] {
         zip(fields, transforms).map { field, transform in
-            let type: JSONTree =
+            let type: JSON =
                 switch transform.type {
                 case .date: ["type": "int", "logicalType": "date"]
                 case .timestamp, .timestamptz:
                     [
                         "type": "long", "logicalType": "timestamp-micros",
-                        "adjust-to-utc": .word("\(transform.type == .timestamptz)"),
+                        "adjust-to-utc": .boolean(transform.type == .timestamptz),
                     ]
-                default: .text(LakeField(ColumnSchema(name: "", type: transform.type), id: 0).typeName)
+                default: .string(LakeField(ColumnSchema(name: "", type: transform.type), id: 0).typeName)
                 }
             return (Self.name(of: field), field["field-id"].integer ?? 0, ["null", type])
         }
@@ -135,20 +135,21 @@ struct IcebergPartitions {
     /// Returns the partition in the canonical form in which partitions are written and compared.
     func written(_ partition: IcebergFile.Partition) throws -> IcebergFile.Partition {
         guard !partition.values.isEmpty else { return partition }
-        let members: [String: JSONTree] = partition.values.withUnsafeBytes { JSONTree(json: JSONB($0)) }.members
+        let members: [String: JSON] = partition.values.withUnsafeBytes { JSON(json: JSONB($0)) }.members
         var own = IcebergFile.Partition(spec: id)
         for (field, transform) in zip(fields, transforms) {
-            guard let value: JSONTree = members[Self.name(of: field)] ?? members[field["name"].string ?? ""] else {
+            guard let value: JSON = members[Self.name(of: field)] ?? members[field["name"].string ?? ""] else {
                 throw LakeError(
                     .lasting,
-                    "a manifest lacks the partition field \(field["name"].json); let another engine rewrite the manifests"
+                    "a manifest lacks the partition field \(field["name"].sortedText); let another engine rewrite the manifests"
                 )
             }
             Self.append(
                 value == .null
                     ? .null
                     : try TextFormat.parse(
-                        value.string ?? value.json, as: value.integer == nil ? transform.type : .bigint), to: &own.avro)
+                        value.string ?? value.sortedText, as: value.integer == nil ? transform.type : .bigint),
+                to: &own.avro)
         }
         return own
     }

@@ -11,23 +11,23 @@ struct IcebergProjection {
     /// What the wanted columns are called in rows, by their places in the file.
     private(set) var names: [Int: String] = [:]
     /// The values of the fields that the file lacks, unless they are NULL.
-    private(set) var constants: [String: JSONTree] = [:]
+    private(set) var constants: [String: JSON] = [:]
     /// The conversions for the fields whose type has changed since the file was written, by the fields' indexes.
-    private var conversions: [Int: (JSONTree) -> JSONTree] = [:]
+    private var conversions: [Int: (JSON) -> JSON] = [:]
     /// The constant values, encoded as members of a row's JSON object.
     private var ending: [UInt8] = []
 
     /// - Parameter fields: those of the table's schema, by the names that they get in rows.
     /// - Parameter prefersFile: whether a column without an id comes before the partition's value.
     init(
-        _ fields: [String: JSONTree], in file: IcebergFile, _ footer: ParquetFooter, of table: IcebergTable,
+        _ fields: [String: JSON], in file: IcebergFile, _ footer: ParquetFooter, of table: IcebergTable,
         prefersFile: Bool = false
     ) throws {
-        let mapping: JSONTree = try table.nameMapping
+        let mapping: JSON = try table.nameMapping
         for (name, field) in fields {
-            let found: (place: Int, mapping: JSONTree)? = Self.find(field, among: footer.outline.fields, mapping)
+            let found: (place: Int, mapping: JSON)? = Self.find(field, among: footer.outline.fields, mapping)
             let isStored: Bool = found.map { prefersFile || footer.outline.fields[$0.place].id >= 0 } ?? false
-            if !isStored, let value: JSONTree = try Self.partitionValue(of: field, in: file, table) {
+            if !isStored, let value: JSON = try Self.partitionValue(of: field, in: file, table) {
                 constants[name] = value
             } else if let found {
                 names[found.place] = name
@@ -39,7 +39,7 @@ struct IcebergProjection {
         }
         constants = constants.filter { $0.value != .null }
         if !constants.isEmpty {
-            ending = Array(((names.isEmpty ? "" : ",") + JSONTree.object(constants).json.dropFirst()).utf8)
+            ending = Array(((names.isEmpty ? "" : ",") + JSON.dictionary(constants).sortedText.dropFirst()).utf8)
         }
     }
 
@@ -56,7 +56,7 @@ struct IcebergProjection {
                 let value: [UInt8] = Array(member.value)
                 // The table refuses a value that is no jsonb.
                 return conversions[places[number]].flatMap { convert in
-                    JSONB.reading(value) { Array(convert(JSONTree(json: $0)).json.utf8) }
+                    JSONB.reading(value) { Array(convert(JSON(json: $0)).sortedText.utf8) }
                 } ?? value
             }
         return try (ending.isEmpty ? row : row.dropLast() + ending).withUnsafeBytes(body)
@@ -78,96 +78,110 @@ struct IcebergProjection {
     }
 
     /// The name of a type in this one whose values cannot be read.
-    static func unsupported(in type: JSONTree) -> String? {
+    static func unsupported(in type: JSON) -> String? {
         if let name: String = type.string {
             return name == "unknown" || LakeField.column("", type: name) != nil ? nil : name
         }
-        let parts: [JSONTree] =
+        let parts: [JSON] =
             type["fields"].elements.map { $0["type"] } + [type["element"], type["key"], type["value"]]
         return parts.filter { $0 != .null }.compactMap(unsupported).first
     }
 
     /// Files that were not written for Iceberg have no ids. The table's name mapping gives them, or else their names
     /// count.
-    private static func find(_ field: JSONTree, among stored: [Stored], _ mapping: JSONTree) -> (
-        place: Int, mapping: JSONTree
+    private static func find(_ field: JSON, among stored: [Stored], _ mapping: JSON) -> (
+        place: Int, mapping: JSON
     )? {
-        let entry: JSONTree = mapping.elements.first { $0["field-id"] == field["id"] } ?? .null
-        let names: [JSONTree] = mapping == .null ? [field["name"]] : entry["names"].elements
+        let entry: JSON = mapping.elements.first { $0["field-id"] == field["id"] } ?? .null
+        let names: [JSON] = mapping == .null ? [field["name"]] : entry["names"].elements
         let place: Int? =
             stored.firstIndex { $0.id == field["id"].integer }
-            ?? stored.firstIndex { $0.id < 0 && names.contains(.text($0.name)) }
+            ?? stored.firstIndex { $0.id < 0 && names.contains(.string($0.name)) }
         return place.map { ($0, entry["fields"]) }
     }
 
     /// Returns the conversion from the stored type to `type`, or nil if the values need none.
-    private static func conversion(from stored: Stored, to type: JSONTree, _ mapping: JSONTree) -> (
-        (JSONTree) -> JSONTree
+    private static func conversion(from stored: Stored, to type: JSON, _ mapping: JSON) -> (
+        (JSON) -> JSON
     )? {
-        func inner(_ part: String, _ own: Stored?) -> ((JSONTree) -> JSONTree)? {
-            let entry: JSONTree = mapping.elements.first { $0["field-id"] == type[part + "-id"] } ?? .null
+        func inner(_ part: String, _ own: Stored?) -> ((JSON) -> JSON)? {
+            let entry: JSON = mapping.elements.first { $0["field-id"] == type[part + "-id"] } ?? .null
             return own.flatMap { conversion(from: $0, to: type[part], entry["fields"]) }
         }
         switch type["type"].string ?? type.string {
         case "uuid" where stored.type == "bytea": return uuid
         case "double" where stored.type == "real":
-            return { value in Float(value.json).map { .word("\(Double($0))") } ?? value }
+            return { value in Float(value.sortedText).map { .number(Double($0)) } ?? value }
         case "list":
             guard let convert = inner("element", stored.fields.first) else { return nil }
-            return { $0 == .null ? $0 : .list($0.elements.map(convert)) }
+            return { $0 == .null ? $0 : .array($0.elements.map(convert)) }
         case "map":
             guard let convert = inner("value", stored.fields.first?.fields.last) else { return nil }
-            return { $0 == .null ? $0 : .object($0.members.mapValues(convert)) }
+            return { $0 == .null ? $0 : .dictionary($0.members.mapValues(convert)) }
         case "struct":
             var isSame: Bool = stored.fields.count == type["fields"].elements.count
-            var members: [String: (JSONTree) -> JSONTree] = [:]
+            var members: [String: ([String: JSON]) -> JSON] = [:]
             for field in type["fields"].elements {
-                let found: (place: Int, mapping: JSONTree)? = find(field, among: stored.fields, mapping)
+                let found: (place: Int, mapping: JSON)? = find(field, among: stored.fields, mapping)
                 let former: String? = found.map { stored.fields[$0.place].name }
-                let convert: ((JSONTree) -> JSONTree)? = found.flatMap {
+                let convert: ((JSON) -> JSON)? = found.flatMap {
                     conversion(from: stored.fields[$0.place], to: field["type"], $0.mapping)
                 }
-                let standard: JSONTree = value(field["initial-default"], of: field["type"])
+                let standard: JSON = value(field["initial-default"], of: field["type"])
                 isSame = isSame && convert == nil && former == field["name"].string
-                members[field["name"].string ?? ""] = { row in former.map { convert?(row[$0]) ?? row[$0] } ?? standard }
+                members[field["name"].string ?? ""] = { row in
+                    guard let former else { return standard }
+                    let value: JSON = row[former] ?? .null
+                    return convert?(value) ?? value
+                }
             }
             guard !isSame else { return nil }
-            return { row in row == .null ? row : .object(members.mapValues { $0(row) }) }
+            return { row in
+                guard row != .null else { return row }
+                let values: [String: JSON] = row.members
+                return .dictionary(members.mapValues { $0(values) })
+            }
         default: return nil
         }
     }
 
     /// Returns a default value in the spelling that rows use.
-    private static func value(_ given: JSONTree, of type: JSONTree) -> JSONTree {
+    private static func value(_ given: JSON, of type: JSON) -> JSON {
         guard given != .null else { return given }
         switch (type["type"].string ?? type.string)?.prefix(while: \.isLetter) {
-        case "binary", "fixed": return .text("\\x" + (given.string ?? "").lowercased())
-        case "decimal": return given.string.map(JSONTree.word) ?? given
-        case "list": return .list(given.elements.map { value($0, of: type["element"]) })
+        case "binary", "fixed": return .string("\\x" + (given.string ?? "").lowercased())
+        case "decimal": return given.string.map { JSON.encoded(Array($0.utf8)) } ?? given
+        case "list": return .array(given.elements.map { value($0, of: type["element"]) })
         case "map":
-            let keys: [String] = given["keys"].elements.map { value($0, of: type["key"]) }.map { $0.string ?? $0.json }
-            return .object(Dictionary(zip(keys, given["values"].elements.map { value($0, of: type["value"]) })) { $1 })
-        case "struct":
-            let members: [(String, JSONTree)] = type["fields"].elements.map {
-                ($0["name"].string ?? "", value(given.members[$0["id"].json] ?? $0["initial-default"], of: $0["type"]))
+            let keys: [String] = given["keys"].elements.map { value($0, of: type["key"]) }.map {
+                $0.string ?? $0.sortedText
             }
-            return .object(Dictionary(members) { $1 })
+            return .dictionary(
+                Dictionary(zip(keys, given["values"].elements.map { value($0, of: type["value"]) })) { $1 })
+        case "struct":
+            let members: [(String, JSON)] = type["fields"].elements.map {
+                (
+                    $0["name"].string ?? "",
+                    value(given.members[$0["id"].sortedText] ?? $0["initial-default"], of: $0["type"])
+                )
+            }
+            return .dictionary(Dictionary(members) { $1 })
         default: return given
         }
     }
 
     /// Returns the field's value from the file's partition, or nil unless the file is partitioned by the field itself.
-    private static func partitionValue(of field: JSONTree, in file: IcebergFile, _ table: IcebergTable) throws
-        -> JSONTree?
+    private static func partitionValue(of field: JSON, in file: IcebergFile, _ table: IcebergTable) throws
+        -> JSON?
     {
-        let spec: [JSONTree] = table.partitionFields(of: file)
+        let spec: [JSON] = table.partitionFields(of: file)
         guard
             let name: String = spec.first(where: { $0["transform"] == "identity" && $0["source-id"] == field["id"] })?[
                 "name"
             ].string
         else { return nil }
-        let values: [String: JSONTree] = file.partition.values.withUnsafeBufferPointer {
-            $0.isEmpty ? [:] : JSONTree(json: JSONB($0)).members
+        let values: [String: JSON] = file.partition.values.withUnsafeBufferPointer {
+            $0.isEmpty ? [:] : JSON(json: JSONB($0)).members
         }
         // Avro's names have only letters, digits and underscores.
         let escaped: String = name.unicodeScalars.map {
@@ -175,7 +189,7 @@ struct IcebergProjection {
                 ? String($0) : "_x" + String($0.value, radix: 16, uppercase: true)
         }.joined()
         guard
-            let value: JSONTree = values[name] ?? values[escaped] ?? values["_" + escaped]
+            let value: JSON = values[name] ?? values[escaped] ?? values["_" + escaped]
                 ?? (spec.count == 1 ? values.values.first : nil)
         else {
             throw LakeError(
@@ -186,8 +200,9 @@ struct IcebergProjection {
     }
 
     /// Converts a UUID that a writer has stored as plain bytes, as some writers do.
-    private static func uuid(_ value: JSONTree) -> JSONTree {
+    private static func uuid(_ value: JSON) -> JSON {
         guard let text: String = value.string, text.hasPrefix("\\x") else { return value }
-        return .text(text.dropFirst(2).enumerated().map { [8, 12, 16, 20].contains($0) ? "-\($1)" : "\($1)" }.joined())
+        return .string(
+            text.dropFirst(2).enumerated().map { [8, 12, 16, 20].contains($0) ? "-\($1)" : "\($1)" }.joined())
     }
 }

@@ -13,7 +13,7 @@ final class IcebergRows {
     /// The index of the rows in each data file. It stays empty as long as no row is removed.
     private var index: [String: FileRows] = [:]
     /// The snapshot whose deletes the index has. nil while a commit is in doubt.
-    private var indexed: JSONTree?
+    private var indexed: JSON?
 
     private static let group: (rows: Int, bytes: Int) = (1 << 17, 16 << 20)
     /// The mark that says how many rows the sink has left in the table.
@@ -39,20 +39,20 @@ final class IcebergRows {
     }
 
     /// The table's fields that no sink has written. Earlier releases wrote all.
-    private var ownersFields: [JSONTree] {
-        let properties: JSONTree = table.metadata["properties"]
+    private var ownersFields: [JSON] {
+        let properties: JSON = table.metadata["properties"]
         guard properties[Self.fieldsName] != .null || properties[Self.countName] == .null else { return [] }
         // Before the first batch, a sink owns the fields that it has made the table with.
-        let made: JSONTree =
+        let made: JSON =
             properties[Self.keyName] == .null ? .null : table.metadata["schemas"].elements.first ?? .null
         let ids: [String] =
             properties[Self.fieldsName].string?.split(separator: ",").map(String.init)
-            ?? made["fields"].elements.map { $0["id"].json }
-        return table.schema["fields"].elements.filter { !ids.contains($0["id"].json) }
+            ?? made["fields"].elements.map { $0["id"].sortedText }
+        return table.schema["fields"].elements.filter { !ids.contains($0["id"].sortedText) }
     }
 
     /// The fields that the table's owner has added, and that this sink does not write.
-    private var foreign: [JSONTree] {
+    private var foreign: [JSON] {
         ownersFields.filter { field in !sink.columns.contains { $0.name == field["name"].string } }
     }
 
@@ -62,7 +62,7 @@ final class IcebergRows {
         {
             throw LakeError(
                 .lasting,
-                "somebody has filled column \(field["name"].json) of \(table.location), and changed rows would lose these values; ALTER SINK … RESYNC writes the table without them"
+                "somebody has filled column \(field["name"].sortedText) of \(table.location), and changed rows would lose these values; ALTER SINK … RESYNC writes the table without them"
             )
         }
     }
@@ -74,8 +74,8 @@ final class IcebergRows {
             IcebergSchema.tree(try fields(keepingRows: false), id: 0, after: table.schema, besides: foreign))
     }
 
-    static func key(of schema: JSONTree) -> JSONTree {
-        .text("\(schema["identifier-field-ids"].elements.compactMap(\.integer).sorted())")
+    static func key(of schema: JSON) -> JSON {
+        .string("\(schema["identifier-field-ids"].elements.compactMap(\.integer).sorted())")
     }
 
     /// Whether the key that a sink has given the table is not this one's.
@@ -95,14 +95,14 @@ final class IcebergRows {
         where fields.contains(where: { $0.name == own["name"].string && $0.id != own["id"].integer }) {
             throw LakeError(
                 .lasting,
-                "column \(own["name"].json) is \(own["type"].json) in \(table.location); give the sink's column that type, or another name"
+                "column \(own["name"].sortedText) is \(own["type"].sortedText) in \(table.location); give the sink's column that type, or another name"
             )
         }
-        change.marks[Self.fieldsName] = .text(fields.map { "\($0.id)" }.joined(separator: ","))
-        if let own: JSONTree = change.foreign.first(where: { $0["required"] == .word("true") }) {
+        change.marks[Self.fieldsName] = .string(fields.map { "\($0.id)" }.joined(separator: ","))
+        if let own: JSON = change.foreign.first(where: { $0["required"] == .boolean(true) }) {
             throw LakeError(
                 .lasting,
-                "column \(own["name"].json) is required in \(table.location); add it to the sink's view, or make it optional"
+                "column \(own["name"].sortedText) is required in \(table.location); add it to the sink's view, or make it optional"
             )
         }
         try await table.commit(change, as: fields)
@@ -111,7 +111,7 @@ final class IcebergRows {
     /// Refuses values that the table cannot hold.
     func check(_ changes: [Delta]) throws {
         try NetChange.check(changes, fields: sink.columns.map { LakeField($0, id: 0) })
-        let required: [String?] = table.schema["fields"].elements.filter { $0["required"] == .word("true") }.map {
+        let required: [String?] = table.schema["fields"].elements.filter { $0["required"] == .boolean(true) }.map {
             $0["name"].string
         }
         let places: [Int] = sink.columns.indices.filter { required.contains(sink.columns[$0].name) }
@@ -132,7 +132,7 @@ final class IcebergRows {
         let data: [IcebergFile] = files.filter { $0.content == .data }
         let deleted: PositionDeletes = try await table.deleted(from: Set(data.map(\.path)), by: files)
         let found: Int = data.reduce(0) { $0 + $1.rows - (deleted.positions[$1.path]?.count ?? 0) }
-        guard table.metadata["properties"][Self.countName] == .text("\(found)"),
+        guard table.metadata["properties"][Self.countName] == .string("\(found)"),
             !files.contains(where: { $0.content == .equalityDeletes })
         else {
             throw LakeError(
@@ -142,7 +142,7 @@ final class IcebergRows {
         return found
     }
 
-    func commit(_ batch: SinkBatch, marks: [String: JSONTree]) async throws {
+    func commit(_ batch: SinkBatch, marks: [String: JSON]) async throws {
         let files: [IcebergFile] = try await table.files(of: table.current)
         let hasNewInput: Bool = batch.record.from?.input != batch.record.to.input
         let shape: SinkShape? = sink.shapes.first { hasNewInput && $0.lastInput >= batch.record.from?.input ?? sink.id }
@@ -167,7 +167,7 @@ final class IcebergRows {
         let net: NetChange = NetChange(batch.changes, fields: fields, key: key)
         var change: IcebergTable.Change = .init(removed: isWhole ? Set(files.map(\.path)) : [], marks: marks)
         let staying: Int = isWhole ? 0 : try await count(files) &- net.removed.count
-        change.marks[Self.countName] = .text("\(net.added.reduce(staying) { $0 &+ $1.count })")
+        change.marks[Self.countName] = .string("\(net.added.reduce(staying) { $0 &+ $1.count })")
         var isIndexed: Bool = indexed.take() == table.metadata["current-snapshot-id"]
         if !isWhole, !net.removed.isEmpty {
             try await updateIndex(files, fields, hasDeletes: exchange(&isIndexed, with: true))
@@ -272,12 +272,12 @@ final class IcebergRows {
     }
 
     /// Merges small files, and rewrites those that have lost a third of their rows or that hide their NULLs.
-    func compact(marks: [String: JSONTree]) async throws {
+    func compact(marks: [String: JSON]) async throws {
         let files: [IcebergFile] = try await table.files(of: table.current).sorted { $0.bytes > $1.bytes }
         var change = IcebergTable.Change(isCompaction: true, marks: marks)
         for (partition, own) in try table.byPartition(files) { try await compact(own, in: partition, &change) }
         guard !change.removed.isEmpty else { return }
-        change.marks[Self.countName] = .text("\(try await count(files))")
+        change.marks[Self.countName] = .string("\(try await count(files))")
         let isIndexed: Bool = indexed == table.metadata["current-snapshot-id"]
         try await commit(change, fields())
         if isIndexed { indexed = table.metadata["current-snapshot-id"] }

@@ -4,24 +4,24 @@ internal import Lake
 /// Converts between the schemas in an Iceberg table's metadata and Dataprism's columns.
 enum IcebergSchema {
     /// Fields that `former` has keep what its owner has said of them: comments, defaults, `required`, and the key.
-    static func tree(_ fields: [LakeField], id: Int, after former: JSONTree = .null, besides foreign: [JSONTree] = [])
-        -> JSONTree
+    static func tree(_ fields: [LakeField], id: Int, after former: JSON = .null, besides foreign: [JSON] = [])
+        -> JSON
     {
-        let all: [JSONTree] =
+        let all: [JSON] =
             fields.map { field in
-                let list: JSONTree = [
-                    "type": "list", "element-id": .number(field.elementID), "element": .text(field.typeName),
-                    "element-required": .word("false"),
+                let list: JSON = [
+                    "type": "list", "element-id": .int(field.elementID), "element": .string(field.typeName),
+                    "element-required": .boolean(false),
                 ]
-                var own: JSONTree =
+                var own: JSON =
                     former["fields"].elements.first { $0["id"].integer == field.id } ?? [
-                        "id": .number(field.id), "required": .word("false"),
+                        "id": .int(field.id), "required": .boolean(false),
                     ]
-                own["name"] = .text(field.name)
-                own["type"] = field.elementID == 0 ? .text(field.typeName) : list
+                own["name"] = .string(field.name)
+                own["type"] = field.elementID == 0 ? .string(field.typeName) : list
                 return own
             } + foreign
-        var schema: JSONTree = ["type": "struct", "schema-id": .number(id), "fields": .list(all)]
+        var schema: JSON = ["type": "struct", "schema-id": .int(id), "fields": .array(all)]
         if former["identifier-field-ids"].elements.allSatisfy(all.map { $0["id"] }.contains) {
             schema["identifier-field-ids"] = former["identifier-field-ids"]
         }
@@ -29,7 +29,7 @@ enum IcebergSchema {
     }
 
     /// Returns the column for a field. Structs and maps become jsonb.
-    static func column(_ field: JSONTree) -> ColumnSchema {
+    static func column(_ field: JSON) -> ColumnSchema {
         let (name, element): (String, String?) = (field["name"].string ?? "", field["type"]["element"].string)
         guard var column: ColumnSchema = LakeField.column(name, type: field["type"].string ?? element ?? "") else {
             return ColumnSchema(name: name, type: .jsonb)
@@ -39,17 +39,19 @@ enum IcebergSchema {
     }
 
     /// The schema with these identifier fields, which alone are required.
-    static func keyed(_ schema: JSONTree, by places: [Int]) -> JSONTree {
-        var new: JSONTree = schema
-        let all: [JSONTree] = schema["fields"].elements
-        for place in all.indices { new["fields"].elements[place]["required"] = .word("\(places.contains(place))") }
-        new["identifier-field-ids"] = .list(places.map { all[$0]["id"] })
+    static func keyed(_ schema: JSON, by places: [Int]) -> JSON {
+        var new: JSON = schema
+        let all: [JSON] = schema["fields"].elements
+        for place in all.indices { new["fields"].elements[place]["required"] = .boolean(places.contains(place)) }
+        new["identifier-field-ids"] = .array(places.map { all[$0]["id"] })
         return new
     }
 
     /// Whether both have the same fields, in any order.
-    static func isSame(_ first: JSONTree, _ second: JSONTree) -> Bool {
-        let lists: [[JSONTree]] = [first, second].map { $0["fields"].elements.sorted { $0["id"].json < $1["id"].json } }
+    static func isSame(_ first: JSON, _ second: JSON) -> Bool {
+        let lists: [[JSON]] = [first, second].map {
+            $0["fields"].elements.sorted { $0["id"].sortedText < $1["id"].sortedText }
+        }
         return first["identifier-field-ids"].elements == second["identifier-field-ids"].elements
             && lists[0].elementsEqual(lists[1]) { one, other in
                 ["id", "doc", "required"].allSatisfy { one[$0] == other[$0] }
@@ -64,12 +66,12 @@ enum IcebergSchema {
     /// - Parameter keepsRows: whether rows stay in the table. Otherwise a column may get any other type.
     /// - Parameter renamed: the former names of columns.
     static func fields(
-        for columns: [ColumnSchema], after schema: JSONTree, lastID: Int, keepsRows: Bool,
+        for columns: [ColumnSchema], after schema: JSON, lastID: Int, keepsRows: Bool,
         renamed: [String: String] = [:]
     ) throws -> [LakeField] {
         var last: Int = lastID
         return try columns.map { wanted in
-            let own: JSONTree? = [wanted.name, renamed[wanted.name]].compactMap { name in
+            let own: JSON? = [wanted.name, renamed[wanted.name]].compactMap { name in
                 schema["fields"].elements.first { $0["name"].string == name }
             }.first
             let type: String? = own.flatMap { $0["type"].string ?? $0["type"]["element"].string }
@@ -79,7 +81,7 @@ enum IcebergSchema {
             } else if let own, keepsRows {
                 throw LakeError(
                     .lasting,
-                    "column \"\(field.name)\" is \(own["type"].json) in the table, and Iceberg cannot make \(field.typeName) of that; ALTER SINK … RESYNC writes the table anew"
+                    "column \"\(field.name)\" is \(own["type"].sortedText) in the table, and Iceberg cannot make \(field.typeName) of that; ALTER SINK … RESYNC writes the table anew"
                 )
             }
             last = max(last, field.id, field.elementID)

@@ -93,7 +93,7 @@ actor IcebergSink: SinkTarget {
 
     private func draft() throws -> IcebergTable.Draft {
         let fields: [LakeField] = try IcebergSchema.fields(for: sink.columns, after: .null, lastID: 0, keepsRows: false)
-        let schema: JSONTree = IcebergSchema.keyed(IcebergSchema.tree(fields, id: 0), by: sink.identifiers)
+        let schema: JSON = IcebergSchema.keyed(IcebergSchema.tree(fields, id: 0), by: sink.identifiers)
         return .init(
             schema: schema,
             partitions: try IcebergPartitions.fields(access.options.text("partition_by") ?? "", over: schema),
@@ -125,7 +125,7 @@ actor IcebergSink: SinkTarget {
             if last != nil, let mark: String = own.expected, try rows.fitsSchema(),
                 try await rows.table.files(of: rows.table.current).contains(where: rows.hidesNulls)
             {
-                try await rows.compact(marks: [Self.markName: .text(mark)])
+                try await rows.compact(marks: [Self.markName: .string(mark)])
             }
             return hasArrived
         }
@@ -178,12 +178,12 @@ actor IcebergSink: SinkTarget {
                 try await rows.commit(
                     batch,
                     marks: [
-                        Self.ownerName: .text(own.owner), Self.markName: .text(mark),
-                        "dataprism.epoch": .text("\(batch.record.to.epoch)"),
+                        Self.ownerName: .string(own.owner), Self.markName: .string(mark),
+                        "dataprism.epoch": .string("\(batch.record.to.epoch)"),
                     ])
             }
             own.expected = mark
-            try await rows.compact(marks: [Self.markName: .text(mark)])
+            try await rows.compact(marks: [Self.markName: .string(mark)])
             try await own.cleanUp(rows.table)
         }
     }
@@ -191,7 +191,7 @@ actor IcebergSink: SinkTarget {
     /// Expires old snapshots and deletes unused files. The rows have arrived by then, so a store's refusal only gives a
     /// note.
     private func cleanUp(_ table: IcebergTable) async throws {
-        let kept: [JSONTree] = table.history(atLeast: snapshotsKept)
+        let kept: [JSON] = table.history(atLeast: snapshotsKept)
         // S3 Tables deletes files itself. But it keeps snapshots for days, and limits the metadata that lists them.
         let sweeps: Bool = mayHaveLeftovers && !access.isS3Tables
         guard sweeps || table.snapshots.count >= kept.count + Self.expiredAtOnce else { return }

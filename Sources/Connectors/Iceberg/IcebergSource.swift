@@ -70,7 +70,7 @@ struct IcebergSource: SplitSource {
         throws(ConnectorError) -> [SchemaChange]
     {
         var position: Position = try StoredJSON.value(positions[split]) ?? Position()
-        let fields: [JSONTree] = table.schema["fields"].elements
+        let fields: [JSON] = table.schema["fields"].elements
         // In another table, only the names mean something.
         if position.table != table.metadata["table-uuid"].string {
             position.ids = position.ids.reduce(into: [:]) { ids, own in
@@ -107,17 +107,18 @@ struct IcebergSource: SplitSource {
 
     /// Sets the snapshot to read next. Returns false if there is none.
     private func choose(_ position: inout Position, in table: IcebergTable, _ task: SourceTask) async throws -> Bool {
-        let (line, uuid): ([JSONTree], String) = (table.ancestors, table.metadata["table-uuid"].string ?? "")
+        let line: [JSON] = table.ancestors
+        let uuid: String = table.metadata["table-uuid"].string ?? ""
         guard
             !line.isEmpty && line[0]["snapshot-id"].integer != nil
-                || [.null, .number(-1)].contains(table.metadata["current-snapshot-id"])
+                || [.null, .int(-1)].contains(table.metadata["current-snapshot-id"])
         else {
             throw LakeError(
                 .lasting,
-                "the current snapshot of \"\(access.name)\", \(table.metadata["current-snapshot-id"].json), is not listed, or its id is no `long`; let the table's writer repair it"
+                "the current snapshot of \"\(access.name)\", \(table.metadata["current-snapshot-id"].sortedText), is not listed, or its id is no `long`; let the table's writer repair it"
             )
         }
-        let child: JSONTree? = line.first { position.done != nil && $0["parent-snapshot-id"].integer == position.done }
+        let child: JSON? = line.first { position.done != nil && $0["parent-snapshot-id"].integer == position.done }
         var hasBase: Bool = position.done == nil || !line.isEmpty && table.snapshot(position.done) != nil
         if !hasBase, let child { hasBase = try await IcebergDifference.keepsAllRows(child, of: table) }
         if position.table != uuid || !hasBase || position.next != nil && table.snapshot(position.next) == nil {
@@ -145,8 +146,8 @@ struct IcebergSource: SplitSource {
 
     /// Appends the rest of the snapshot that is being read.
     private func read(_ position: inout Position, _ table: IcebergTable, _ task: SourceTask) async throws {
-        let next: JSONTree? = table.snapshot(position.next)
-        let fields: [String: JSONTree] = try fields(of: table, &position.ids)
+        let next: JSON? = table.snapshot(position.next)
+        let fields: [String: JSON] = try fields(of: table, &position.ids)
         let difference: IcebergDifference = try await IcebergDifference(
             from: position.done, to: next, of: table, key: Set(key.compactMap { position.ids[$0] }),
             deletesMax: deletesMax)
@@ -195,7 +196,7 @@ struct IcebergSource: SplitSource {
             do {
                 let table: IcebergTable = try await access.table()
                 var position: Position = try StoredJSON.value(positions[Self.split]) ?? Position()
-                let fields: [String: JSONTree] = try fields(of: table, &position.ids)
+                let fields: [String: JSON] = try fields(of: table, &position.ids)
                 let all = try await IcebergDifference(
                     from: nil, to: table.current, of: table, key: [], deletesMax: deletesMax)
                 let decoder = SourceDecoder(timeless: fed.schema)
@@ -223,8 +224,9 @@ struct IcebergSource: SplitSource {
 
     /// The table's fields, by the names that they get in records. Those without a column go there too, for later
     /// versions.
-    private func fields(of table: IcebergTable, _ ids: inout [String: Int]) throws -> [String: JSONTree] {
-        var (rest, found): ([JSONTree], [String: JSONTree]) = (table.schema["fields"].elements, [:])
+    private func fields(of table: IcebergTable, _ ids: inout [String: Int]) throws -> [String: JSON] {
+        var rest: [JSON] = table.schema["fields"].elements
+        var found: [String: JSON] = [:]
         for name in fed.schema.received.columns.map(\.name) {
             let names: [String] = [name] + (fed.schema.lineage?.fields.aliases ?? [:]).filter { $0.value == name }.keys
             let known: Int? = rest.firstIndex { $0["id"].integer == ids[name] }
@@ -269,7 +271,7 @@ struct IcebergSource: SplitSource {
     ///
     /// - Parameter positions: see ``IcebergDifference/positions(of:)``.
     private func forEachRecords(
-        of part: Part, _ positions: [Int64], from start: Int, _ fields: [String: JSONTree], _ table: IcebergTable,
+        of part: Part, _ positions: [Int64], from start: Int, _ fields: [String: JSON], _ table: IcebergTable,
         _ note: (String) -> Void, _ body: (RecordSet, Int) async throws -> Void
     ) async throws {
         let footer: ParquetFooter = try await table.footer(of: part.file)

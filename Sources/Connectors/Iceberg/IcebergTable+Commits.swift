@@ -13,9 +13,9 @@ extension IcebergTable {
         /// Whether all rows stay as they are.
         var isCompaction: Bool = false
         /// Values that are written into the table's properties and into the snapshot's summary.
-        var marks: [String: JSONTree] = [:]
+        var marks: [String: JSON] = [:]
         /// Fields of the table's owner, which stay although nothing is written to them.
-        var foreign: [JSONTree] = []
+        var foreign: [JSON] = []
         /// Whether the table loses its identifier fields, and none stays required.
         var dropsKey: Bool = false
     }
@@ -76,26 +76,26 @@ extension IcebergTable {
         return [file]
     }
 
-    private func schemaUpdates(to fields: [LakeField], _ change: Change) -> (schema: JSONTree, updates: [JSONTree]) {
-        let all: [JSONTree] = metadata["schemas"].elements
-        var new: JSONTree = IcebergSchema.tree(
+    private func schemaUpdates(to fields: [LakeField], _ change: Change) -> (schema: JSON, updates: [JSON]) {
+        let all: [JSON] = metadata["schemas"].elements
+        var new: JSON = IcebergSchema.tree(
             fields, id: (all.compactMap { $0["schema-id"].integer }.max() ?? -1) &+ 1, after: schema,
             besides: change.foreign)
         if change.dropsKey { new = IcebergSchema.keyed(new, by: []) }
         if IcebergSchema.isSame(schema, new) { return (schema, []) }
-        if let own: JSONTree = all.last(where: { IcebergSchema.isSame($0, new) }) {
+        if let own: JSON = all.last(where: { IcebergSchema.isSame($0, new) }) {
             return (own, [["action": "set-current-schema", "schema-id": own["schema-id"]]])
         }
         return (new, Self.updates(adding: new, after: metadata["last-column-id"].integer ?? 0))
     }
 
-    static func updates(adding schema: JSONTree, after lastID: Int) -> [JSONTree] {
+    static func updates(adding schema: JSON, after lastID: Int) -> [JSON] {
         let last: Int = schema["fields"].elements.reduce(lastID) {
             max($0, $1["id"].integer ?? 0, $1["type"]["element-id"].integer ?? 0)
         }
         return [
-            ["action": "add-schema", "schema": schema, "last-column-id": .number(last)],
-            ["action": "set-current-schema", "schema-id": .number(-1)],
+            ["action": "add-schema", "schema": schema, "last-column-id": .int(last)],
+            ["action": "set-current-schema", "schema-id": .int(-1)],
         ]
     }
 
@@ -103,16 +103,16 @@ extension IcebergTable {
         guard metadata["format-version"].integer == 2 else {
             throw LakeError(
                 .lasting,
-                "the table at \(location) has the format \(metadata["format-version"].json), and only 2 is written; name a new table"
+                "the table at \(location) has the format \(metadata["format-version"].sortedText), and only 2 is written; name a new table"
             )
         }
         let (id, sequence): (Int, Int) = (.random(in: 1 ... .max), nextSequence)
-        var (schema, updates): (JSONTree, [JSONTree]) = schemaUpdates(to: fields, change)
+        var (schema, updates): (JSON, [JSON]) = schemaUpdates(to: fields, change)
         for own in metadata["partition-specs"].elements.flatMap({ $0["fields"].elements })
         where !updates.isEmpty && !schema["fields"].elements.contains(where: { $0["id"] == own["source-id"] }) {
             throw LakeError(
                 .lasting,
-                "\(location) is partitioned by \(own["name"].json), whose column would go; keep that column, or name a new table"
+                "\(location) is partitioned by \(own["name"].sortedText), whose column would go; keep that column, or name a new table"
             )
         }
         let removed: [IcebergFile] = try await files(of: current).filter { change.removed.contains($0.path) }
@@ -121,27 +121,26 @@ extension IcebergTable {
         try await store.write(
             IcebergManifest.list(all, snapshot: id, sequence: sequence), as: store.name(of: path), isNew: false)
         lists[path] = all
-        var snapshot: JSONTree = [
-            "snapshot-id": .number(id), "sequence-number": .number(sequence), "manifest-list": .text(path),
+        var snapshot: JSON = [
+            "snapshot-id": .int(id), "sequence-number": .int(sequence), "manifest-list": .string(path),
             "schema-id": schema["schema-id"],
-            "timestamp-ms": .number(max(Int(WallClock.microseconds / 1000), metadata["last-updated-ms"].integer ?? 0)),
+            "timestamp-ms": .int(max(Int(WallClock.microseconds / 1000), metadata["last-updated-ms"].integer ?? 0)),
             "summary": Self.summary(of: change, removing: removed, all.flatMap { manifests[$0.path] ?? [] }),
         ]
         snapshot["parent-snapshot-id"] = current?["snapshot-id"] ?? .null
         updates.append(["action": "add-snapshot", "snapshot": snapshot])
-        let branch: [String: JSONTree] = [
-            "action": "set-snapshot-ref", "ref-name": "main", "type": "branch", "snapshot-id": .number(id),
+        let branch: [String: JSON] = [
+            "action": "set-snapshot-ref", "ref-name": "main", "type": "branch", "snapshot-id": .int(id),
         ]
-        updates.append(.object(metadata["refs"]["main"].members.merging(branch) { $1 }))
-        if !change.marks.isEmpty { updates.append(["action": "set-properties", "updates": .object(change.marks)]) }
+        updates.append(.dictionary(metadata["refs"]["main"].members.merging(branch) { $1 }))
+        if !change.marks.isEmpty { updates.append(["action": "set-properties", "updates": .dictionary(change.marks)]) }
         metadata = try await catalog.commit(updates, on: metadata)
         guard current?["snapshot-id"].integer == id else {
             throw LakeError(.conflict, "another writer has changed the table")
         }
     }
 
-    private static func summary(of change: Change, removing removed: [IcebergFile], _ files: [IcebergFile]) -> JSONTree
-    {
+    private static func summary(of change: Change, removing removed: [IcebergFile], _ files: [IcebergFile]) -> JSON {
         let (data, new): ([IcebergFile], [IcebergFile]) = (
             files.filter { $0.content == .data }, change.added.filter { $0.content == .data }
         )
@@ -160,14 +159,14 @@ extension IcebergTable {
             counts["\(ofOthers)-position-deletes"] = rows(deletes)
             counts["\(ofOthers)-files-size"] = own.map(\.bytes).reduce(0, +)
         }
-        var summary: JSONTree = .object(change.marks.merging(counts.mapValues { .text("\($0)") }) { $1 })
+        var summary: JSON = .dictionary(change.marks.merging(counts.mapValues { .string("\($0)") }) { $1 })
         let onlyAdds: Bool = change.removed.isEmpty && new.count == change.added.count
-        summary["operation"] = .text(
+        summary["operation"] = .string(
             change.isCompaction ? "replace" : onlyAdds ? "append" : new.isEmpty ? "delete" : "overwrite")
         return summary
     }
 
-    private func manifests(after change: Change, snapshot: Int, _ schema: JSONTree) async throws -> [IcebergManifest] {
+    private func manifests(after change: Change, snapshot: Int, _ schema: JSON) async throws -> [IcebergManifest] {
         var (all, entries): ([IcebergManifest], [(status: IcebergManifest.Status, file: IcebergFile)]) = ([], [])
         for manifest in try await manifests(of: current) {
             let own: [IcebergFile] = try await files(in: manifest)
@@ -200,13 +199,13 @@ extension IcebergTable {
     }
 
     /// Returns the newest `count` snapshots, or more if the table's settings ask for more.
-    func history(atLeast count: Int) -> [JSONTree] {
+    func history(atLeast count: Int) -> [JSON] {
         func setting(_ name: String) -> Int? {
             metadata["refs"]["main"][name].integer
                 ?? metadata["properties"]["history.expire." + name].string.flatMap { Int($0) }
         }
         let since: Int = setting("max-snapshot-age-ms").map { Int(WallClock.microseconds / 1000) - max($0, 0) } ?? .max
-        let all: [JSONTree] = ancestors
+        let all: [JSON] = ancestors
         return Array(
             all.prefix(
                 max(
@@ -221,21 +220,21 @@ extension IcebergTable {
     ///   - folders: it deletes nothing outside these folders of the table.
     ///   - sweeps: whether it also looks for the files of commits that have failed.
     @discardableResult
-    func expire(allBut kept: [JSONTree], in folders: [String], sweeps: Bool) async throws -> Set<String> {
-        let others: [JSONTree] = metadata["refs"].members.flatMap {
+    func expire(allBut kept: [JSON], in folders: [String], sweeps: Bool) async throws -> Set<String> {
+        let others: [JSON] = metadata["refs"].members.flatMap {
             $0 != "main" && $1["type"] == "branch" ? ancestors(of: $1["snapshot-id"]) : [$1]
         }
-        let named: [JSONTree] = (kept + others).map { $0["snapshot-id"] }
+        let named: [JSON] = (kept + others).map { $0["snapshot-id"] }
         let mayDelete: Bool = metadata["properties"]["gc.enabled"].string != "false"
         // Newer snapshots stay, because another engine may be about to publish such a snapshot.
         let oldest: Int = kept.last?["sequence-number"].integer ?? 0
-        let old: [JSONTree] = snapshots.filter {
+        let old: [JSON] = snapshots.filter {
             mayDelete && !named.contains($0["snapshot-id"]) && $0["sequence-number"].integer ?? 0 < oldest
         }
         var unneeded: Set<String> = Set(try await paths(of: old).map(Self.plain))
         if !old.isEmpty {
             metadata = try await catalog.commit(
-                [["action": "remove-snapshots", "snapshot-ids": .list(old.map { $0["snapshot-id"] })]], on: metadata)
+                [["action": "remove-snapshots", "snapshot-ids": .array(old.map { $0["snapshot-id"] })]], on: metadata)
         }
         let (needed, root): (Set<String>, String) = (try await paths(of: snapshots), Self.plain(location))
         for folder in folders where sweeps && mayDelete {

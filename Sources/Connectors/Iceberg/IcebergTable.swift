@@ -9,21 +9,21 @@ internal import Lake
 final class IcebergTable {
     let catalog: any IcebergCatalog
     private(set) var store: any FileStore
-    var metadata: JSONTree
+    var metadata: JSON
     /// Files never change, so each is read once. By their addresses.
     var lists: [String: [IcebergManifest]] = [:]
     var manifests: [String: [IcebergFile]] = [:]
     var deletes: [String: PositionDeletes] = [:]
 
     struct Draft {
-        let schema: JSONTree
-        var partitions: [JSONTree] = []
-        var properties: [String: JSONTree] = [:]
+        let schema: JSON
+        var partitions: [JSON] = []
+        var properties: [String: JSON] = [:]
     }
 
     /// nil if there is no table, and no draft to make one of.
     init?(_ catalog: any IcebergCatalog, creating draft: @autoclosure () throws -> Draft? = nil) async throws {
-        var found: JSONTree? = try await catalog.load()
+        var found: JSON? = try await catalog.load()
         if found == nil, let draft: Draft = try draft() { found = try await catalog.create(draft) }
         guard let found else { return nil }
         (self.catalog, metadata, store) = (
@@ -38,7 +38,7 @@ final class IcebergTable {
     }
 
     func refresh() async throws {
-        guard let found: JSONTree = try await catalog.load(), found["table-uuid"] == metadata["table-uuid"] else {
+        guard let found: JSON = try await catalog.load(), found["table-uuid"] == metadata["table-uuid"] else {
             throw LakeError(.missing, "the table at \(location) is gone")
         }
         metadata = found
@@ -48,56 +48,57 @@ final class IcebergTable {
 
     /// The table's location, which ends with a slash.
     var location: String { metadata["location"].string.map { $0.hasSuffix("/") ? $0 : $0 + "/" } ?? "" }
-    var snapshots: [JSONTree] { metadata["snapshots"].elements }
-    var current: JSONTree? { snapshot(metadata["current-snapshot-id"].integer) }
-    var schema: JSONTree {
+    var snapshots: [JSON] { metadata["snapshots"].elements }
+    var current: JSON? { snapshot(metadata["current-snapshot-id"].integer) }
+    var schema: JSON {
         metadata["schemas"].elements.first { $0["schema-id"] == metadata["current-schema-id"] } ?? metadata["schema"]
     }
 
     /// The ids for files that have only names. Null if the table has none.
-    var nameMapping: JSONTree {
+    var nameMapping: JSON {
         get throws {
             guard let text: String = metadata["properties"]["schema.name-mapping.default"].string else { return .null }
-            return try LakeError.naming("the name mapping of \(location)") { try JSONTree(parsing: Array(text.utf8)) }
+            return try LakeError.naming("the name mapping of \(location)") { try JSON(parsing: Array(text.utf8)) }
         }
     }
 
-    func field(_ id: Int) -> JSONTree {
+    func field(_ id: Int) -> JSON {
         ([schema] + metadata["schemas"].elements).lazy.flatMap { $0["fields"].elements }.first {
             $0["id"].integer == id
-        } ?? ["id": .number(id)]
+        } ?? ["id": .int(id)]
     }
 
-    func partitionFields(of file: IcebergFile) -> [JSONTree] {
-        let spec: JSONTree? = metadata["partition-specs"].elements.first {
+    func partitionFields(of file: IcebergFile) -> [JSON] {
+        let spec: JSON? = metadata["partition-specs"].elements.first {
             $0["spec-id"].integer == file.partition.spec
         }
         return (spec?["fields"] ?? metadata["partition-spec"]).elements
     }
 
-    func snapshot(_ id: Int?) -> JSONTree? { snapshots.last { $0["snapshot-id"].integer == id } }
+    func snapshot(_ id: Int?) -> JSON? { snapshots.last { $0["snapshot-id"].integer == id } }
 
     /// The current snapshot, and those before it that are left.
-    var ancestors: [JSONTree] { ancestors(of: metadata["current-snapshot-id"]) }
+    var ancestors: [JSON] { ancestors(of: metadata["current-snapshot-id"]) }
 
-    func ancestors(of id: JSONTree) -> [JSONTree] {
-        var rest: [Int?: JSONTree] = Dictionary(snapshots.map { ($0["snapshot-id"].integer, $0) }) { $1 }
-        var all: [JSONTree] = []
-        while let next: JSONTree = rest.removeValue(
+    func ancestors(of id: JSON) -> [JSON] {
+        var rest: [Int?: JSON] = Dictionary(snapshots.map { ($0["snapshot-id"].integer, $0) }) { $1 }
+        var all: [JSON] = []
+        while let next: JSON = rest.removeValue(
             forKey: (all.last?["parent-snapshot-id"] ?? id).integer)
         { all.append(next) }
         return all
     }
 
-    func manifests(of snapshot: JSONTree?) async throws -> [IcebergManifest] {
+    func manifests(of snapshot: JSON?) async throws -> [IcebergManifest] {
         guard let snapshot else { return [] }
         guard (1...3).contains(metadata["format-version"].integer ?? 0) else {
             throw LakeError(
-                .lasting, "\(location) has the format \(metadata["format-version"].json), but only 1 to 3 are read")
+                .lasting,
+                "\(location) has the format \(metadata["format-version"].sortedText), but only 1 to 3 are read")
         }
         guard let path: String = snapshot["manifest-list"].string else {
             // The first writers named the manifests here, without their partition specs.
-            if case .list(let paths) = snapshot["manifests"], metadata["partition-specs"].elements.count <= 1 {
+            if case .array(let paths) = snapshot["manifests"], metadata["partition-specs"].elements.count <= 1 {
                 return paths.map {
                     IcebergManifest.unlisted($0.string ?? "", spec: metadata["default-spec-id"].integer ?? 0)
                 }
@@ -120,14 +121,14 @@ final class IcebergTable {
     }
 
     /// Returns the files of a snapshot, the oldest first.
-    func files(of snapshot: JSONTree?) async throws -> [IcebergFile] {
+    func files(of snapshot: JSON?) async throws -> [IcebergFile] {
         var all: [IcebergFile] = []
         for manifest in try await manifests(of: snapshot) { all += try await files(in: manifest) }
         return all.sorted { ($0.sequence, $0.path) < ($1.sequence, $1.path) }
     }
 
     /// Returns the addresses of all files that these snapshots need.
-    func paths(of snapshots: [JSONTree]) async throws -> Set<String> {
+    func paths(of snapshots: [JSON]) async throws -> Set<String> {
         var all: Set<String> = Set(snapshots.compactMap { $0["manifest-list"].string })
         for snapshot in snapshots {
             for manifest in try await manifests(of: snapshot) where all.insert(manifest.path).inserted {

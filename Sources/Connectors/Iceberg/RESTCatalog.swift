@@ -36,12 +36,12 @@ final class RESTCatalog: IcebergCatalog {
     }
 
     /// Returns the table's metadata from an answer, and keeps the storage credentials that came with it.
-    private func metadata(in answer: JSONTree) -> JSONTree {
+    private func metadata(in answer: JSON) -> JSON {
         let location: String = (answer["metadata"]["location"].string ?? "") + "/"
-        let keys: [JSONTree] = answer["storage-credentials"].elements.filter {
+        let keys: [JSON] = answer["storage-credentials"].elements.filter {
             location.hasPrefix($0["prefix"].string ?? "")
         }
-        let best: JSONTree? = keys.max { $0["prefix"].json.count < $1["prefix"].json.count }
+        let best: JSON? = keys.max { $0["prefix"].sortedText.count < $1["prefix"].sortedText.count }
         let new: [String: String] = answer["config"].members.merging(best?["config"].members ?? [:]) { $1 }
             .compactMapValues(\.string)
         if access.takesVendedKey, exchange(&vended, with: new) != new { store = nil }
@@ -52,26 +52,26 @@ final class RESTCatalog: IcebergCatalog {
     private var tables: String { parent + "/tables" }
     private var table: String { "\(tables)/\(PercentEncoding.encode(name))" }
 
-    func load() async throws -> JSONTree? {
+    func load() async throws -> JSON? {
         _ = try await namespaces()
         do { return metadata(in: try await ask(namespaces() + table)) } catch let error as LakeError
             where error.kind == .missing
         { return nil }
     }
 
-    func create(_ draft: IcebergTable.Draft) async throws -> JSONTree {
-        var request: JSONTree = [
-            "name": .text(name), "schema": draft.schema,
-            "partition-spec": ["spec-id": .number(0), "fields": .list(draft.partitions)],
+    func create(_ draft: IcebergTable.Draft) async throws -> JSON {
+        var request: JSON = [
+            "name": .string(name), "schema": draft.schema,
+            "partition-spec": ["spec-id": .int(0), "fields": .array(draft.partitions)],
             "properties": [
                 "format-version": "2", "write.metadata.delete-after-commit.enabled": "true",
                 "write.metadata.previous-versions-max": "5",
             ],
         ]
         for (name, value) in draft.properties { request["properties"][name] = value }
-        var home: JSONTree = .null
+        var home: JSON = .null
         do { home = try await ask(namespaces() + parent) } catch let error as LakeError where error.kind == .missing {
-            _ = try await ask(namespaces(), ["namespace": .list(namespace.map(JSONTree.text)), "properties": [:]])
+            _ = try await ask(namespaces(), ["namespace": .array(namespace.map(JSON.string)), "properties": [:]])
         }
         do { return metadata(in: try await ask(namespaces() + tables, request)) } catch let error as LakeError
             where error.description.contains(/answers 400: .*[Ll]ocation/)
@@ -80,13 +80,13 @@ final class RESTCatalog: IcebergCatalog {
             guard let place: String = location(below: home["properties"]) else {
                 throw LakeError(.lasting, "\(error). Give the sink a path, or the namespace a location")
             }
-            request["location"] = .text(place)
+            request["location"] = .string(place)
             return metadata(in: try await ask(namespaces() + tables, request))
         }
     }
 
     /// For a new table. The option `path` is the table's own folder, or one above it.
-    private func location(below properties: JSONTree) -> String? {
+    private func location(below properties: JSON) -> String? {
         func folder(_ text: String) -> String { text.hasSuffix("/") ? text : text + "/" }
         let usual: String? = (properties["location"].string ?? properties["locationUri"].string).map {
             folder($0) + name
@@ -98,9 +98,9 @@ final class RESTCatalog: IcebergCatalog {
             ? String(path.dropLast()) : path + (namespace + [name]).joined(separator: "/")
     }
 
-    func commit(_ updates: [JSONTree], on base: JSONTree) async throws -> JSONTree {
-        let snapshot: JSONTree = base["current-snapshot-id"]
-        let requirements: JSONTree = [
+    func commit(_ updates: [JSON], on base: JSON) async throws -> JSON {
+        let snapshot: JSON = base["current-snapshot-id"]
+        let requirements: JSON = [
             ["type": "assert-table-uuid", "uuid": base["table-uuid"]],
             [
                 "type": "assert-ref-snapshot-id", "ref": "main",
@@ -108,13 +108,13 @@ final class RESTCatalog: IcebergCatalog {
             ],
             ["type": "assert-current-schema-id", "current-schema-id": base["current-schema-id"]],
         ]
-        return try await ask(namespaces() + table, ["requirements": requirements, "updates": .list(updates)])[
+        return try await ask(namespaces() + table, ["requirements": requirements, "updates": .array(updates)])[
             "metadata"]
     }
 
     private func namespaces() async throws -> String {
         if let root { return root }
-        let settings: JSONTree = try await ask(
+        let settings: JSON = try await ask(
             url + "config" + (access.options.text("warehouse").map { "?" + S3Location.query(["warehouse": $0]) } ?? ""))
         let prefix: String = settings["overrides"]["prefix"].string ?? settings["defaults"]["prefix"].string ?? ""
         let found: String = url + (prefix.isEmpty ? "" : prefix + "/") + "namespaces"
@@ -122,7 +122,7 @@ final class RESTCatalog: IcebergCatalog {
         return found
     }
 
-    private func ask(_ address: String, _ body: JSONTree? = nil) async throws -> JSONTree {
+    private func ask(_ address: String, _ body: JSON? = nil) async throws -> JSON {
         let given: String? = try access.options.text("token").map(access.outbound.secrets.value)
         if token?.isFresh != true,
             let secret: String = try access.options.text("client_secret").map(access.outbound.secrets.value)
@@ -136,8 +136,8 @@ final class RESTCatalog: IcebergCatalog {
         }
         var headers: HTTPHeaders = body == nil ? [:] : ["Content-Type": "application/json"]
         if let bearer: String = token?.text ?? given { headers.add(name: "Authorization", value: "Bearer " + bearer) }
-        let bytes: [UInt8] = try await send(address, headers, body?.json)
-        return try LakeError.naming("the answer of \(address)") { try JSONTree(parsing: bytes) }
+        let bytes: [UInt8] = try await send(address, headers, body?.sortedText)
+        return try LakeError.naming("the answer of \(address)") { try JSON(parsing: bytes) }
     }
 
     private func signature(of address: String, _ body: String?, for service: String) async throws -> [(String, String)]
@@ -193,7 +193,7 @@ final class RESTCatalog: IcebergCatalog {
         if status < 300 { return bytes }
         if status == 401 || status == 419 { token = nil }
         let message: String =
-            JSONPath.text("error.message", in: bytes) ?? String(decoding: bytes.prefix(300), as: UTF8.self)
+            FieldPath.text("error.message", in: bytes) ?? String(decoding: bytes.prefix(300), as: UTF8.self)
         throw LakeError(
             status == 404 ? .missing : status == 409 ? .conflict : .passing,
             "\(address) answers \(status): \(message.prefix(300))")

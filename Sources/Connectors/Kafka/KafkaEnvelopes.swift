@@ -87,7 +87,7 @@ struct KafkaEnvelopes {
                 let quoted = UnsafeRawBufferPointer(
                     start: field.name.baseAddress?.advanced(by: -1), count: field.name.count + 2)
                 return KafkaHeader(
-                    name: JSONPath.text(of: quoted) ?? "", value: JSONPath.text(of: field.value).map(Self.bytes))
+                    name: FieldPath.text(of: quoted) ?? "", value: FieldPath.text(of: field.value).map(Self.bytes))
             }
         }
     }

@@ -99,7 +99,7 @@ struct KafkaKeyReader {
         case nil where !isNumber(key): return false
         case .json:
             let document = UnsafeRawBufferPointer(rebasing: key.dropFirst(SchemaRegistry.id(of: key) == nil ? 0 : 5))
-            guard document.first != UInt8(ascii: "{"), let value: String = JSONPath.text(of: document) else {
+            guard document.first != UInt8(ascii: "{"), let value: String = FieldPath.text(of: document) else {
                 return false
             }
             text += value.utf8

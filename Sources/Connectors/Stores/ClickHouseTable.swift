@@ -62,7 +62,7 @@ struct ClickHouseTable: VersionedStore {
             "POST", path + "&default_format=JSONCompactStringsEachRow", Array(statement.utf8), type: "text/plain")
         guard answer.isGood else { throw server.failure(answer) }
         return answer.body.split(separator: 0x0A).map { line in
-            (0..<3).map { JSONPath.text("\($0)", in: Array(line)) ?? "" }
+            (0..<3).map { FieldPath.text("\($0)", in: Array(line)) ?? "" }
         }
     }
 

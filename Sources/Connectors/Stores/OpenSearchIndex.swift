@@ -42,7 +42,8 @@ struct OpenSearchIndex: VersionedStore {
 
     /// The elements of an array in an answer, or the values of an object.
     private static func list(_ path: String, in answer: [UInt8]?) -> [[UInt8]] {
-        var (path, fields): (JSONPath, JSONFields) = (JSONPath(path), JSONFields())
+        var path = FieldPath(path)
+        var fields = JSONFields()
         return (answer ?? []).withUnsafeBytes { text in
             guard let found: UnsafeRawBufferPointer = path.find(in: text),
                 fields.read(array: found) || fields.read(found)
@@ -53,7 +54,7 @@ struct OpenSearchIndex: VersionedStore {
 
     static func version(of server: StoreServer) async throws(ConnectorError) -> String {
         let answer: StoreServer.Answer = try await server.ask("GET", "")
-        guard let version: String = JSONPath.text("version.number", in: answer.body) else {
+        guard let version: String = FieldPath.text("version.number", in: answer.body) else {
             throw server.failure(answer)
         }
         return version
@@ -77,7 +78,7 @@ struct OpenSearchIndex: VersionedStore {
         guard try await problem() == nil, try await ask("POST", "\(index)/_refresh", mayLack: true) != nil else {
             return false
         }
-        return try await JSONPath.integer("count", in: ask("GET", "\(index)/_count?terminate_after=1") ?? []) != 0
+        return try await FieldPath.integer("count", in: ask("GET", "\(index)/_count?terminate_after=1") ?? []) != 0
     }
 
     func open() async throws(ConnectorError) {
@@ -97,8 +98,8 @@ struct OpenSearchIndex: VersionedStore {
         }
         let own: [UInt8] = Self.list("$", in: found).first ?? []
         // Its owner has chosen which fields there are.
-        guard JSONPath.text("mappings.dynamic", in: own) ?? "true" == "true" else { return }
-        let new: [String] = sink.columns.filter { JSONPath.text("mappings.properties.\($0.name)", in: own) == nil }.map
+        guard FieldPath.text("mappings.dynamic", in: own) ?? "true" == "true" else { return }
+        let new: [String] = sink.columns.filter { FieldPath.text("mappings.properties.\($0.name)", in: own) == nil }.map
         {
             "\(Self.string($0.name.utf8)):\(Self.mapping(of: $0))"
         }
@@ -109,7 +110,7 @@ struct OpenSearchIndex: VersionedStore {
 
     private func create(_ index: String, _ body: String) async throws(ConnectorError) {
         let answer: StoreServer.Answer = try await server.ask("PUT", index, Array(body.utf8))
-        guard answer.isGood || JSONPath.text("error.type", in: answer.body) == "resource_already_exists_exception"
+        guard answer.isGood || FieldPath.text("error.type", in: answer.body) == "resource_already_exists_exception"
         else {
             throw server.failure(answer)
         }
@@ -198,15 +199,15 @@ struct OpenSearchIndex: VersionedStore {
         if answer.status == 413 || answer.status == 400 && server.failure(answer).message.contains("id [") {
             return server.failure(answer).message
         }
-        guard answer.isGood, let hasErrors: String = JSONPath.text("errors", in: answer.body) else {
+        guard answer.isGood, let hasErrors: String = FieldPath.text("errors", in: answer.body) else {
             throw server.failure(answer)
         }
         var refusal: String?
         for item in Self.list("items", in: hasErrors == "false" ? nil : answer.body).flatMap({ Self.list("$", in: $0) })
         {
-            guard let type: String = JSONPath.text("error.type", in: item) else { continue }
+            guard let type: String = FieldPath.text("error.type", in: item) else { continue }
             let failure: ConnectorError = server.failure(
-                .init(status: UInt(clamping: JSONPath.integer("status", in: item) ?? 0), body: item))
+                .init(status: UInt(clamping: FieldPath.integer("status", in: item) ?? 0), body: item))
             // A closed index also answers 400, which must not make dead letters of good rows.
             guard
                 ["parsing", "mapp", "version_conflict"].contains(where: { type.contains($0) })
@@ -234,15 +235,15 @@ struct OpenSearchIndex: VersionedStore {
         for document in Self.list(
             "docs", in: try await ask("POST", "\(index)/_mget?_source=false", "{\"ids\":[\(ids)]}"))
         {
-            if let reason: String = JSONPath.text("error.reason", in: document) { throw server.failure(reason) }
-            if JSONPath.integer("_version", in: document) ?? 0 >= witness.version { return true }
+            if let reason: String = FieldPath.text("error.reason", in: document) { throw server.failure(reason) }
+            if FieldPath.integer("_version", in: document) ?? 0 >= witness.version { return true }
         }
         return false
     }
 
     func mark() async throws(ConnectorError) -> StoreMarker? {
         try StoredJSON.value(
-            await ask("GET", markPath, mayLack: true).flatMap { JSONPath.text("_source", in: $0) }.map {
+            await ask("GET", markPath, mayLack: true).flatMap { FieldPath.text("_source", in: $0) }.map {
                 Array($0.utf8)
             })
     }
@@ -301,16 +302,16 @@ struct OpenSearchIndex: VersionedStore {
         var page: [UInt8] =
             try await ask("POST", "\(index)/_search?scroll=1m", #"{"size":\#(Self.pageRows),"sort":["_doc"]}"#) ?? []
         while true {
-            guard JSONPath.integer("_shards.failed", in: page) == 0, JSONPath.text("timed_out", in: page) == "false"
+            guard FieldPath.integer("_shards.failed", in: page) == 0, FieldPath.text("timed_out", in: page) == "false"
             else {
                 throw server.failure("some shards of \"\(name)\" cannot be read")
             }
             let (pairs, hits): (TextPairs, [[UInt8]]) = (TextPairs(), Self.list("hits.hits", in: page))
             for hit in hits {
-                pairs.add((JSONPath.text("_id", in: hit) ?? "").utf8, (JSONPath.text("_source", in: hit) ?? "").utf8)
+                pairs.add((FieldPath.text("_id", in: hit) ?? "").utf8, (FieldPath.text("_source", in: hit) ?? "").utf8)
             }
             visit(pairs.finish(), .init())
-            let scroll: String = "{\"scroll_id\":\(Self.string((JSONPath.text("_scroll_id", in: page) ?? "").utf8))}"
+            let scroll: String = "{\"scroll_id\":\(Self.string((FieldPath.text("_scroll_id", in: page) ?? "").utf8))}"
             guard !hits.isEmpty else { return _ = try await ask("DELETE", "_search/scroll", scroll, mayLack: true) }
             page = try await ask("POST", "_search/scroll?scroll=1m", scroll) ?? []
         }

@@ -48,7 +48,7 @@ struct StoreServer: Sendable {
 
     func failure(_ answer: Answer) -> ConnectorError {
         let reason: String =
-            JSONPath.text("error.reason", in: answer.body) ?? String(decoding: answer.body.prefix(400), as: UTF8.self)
+            FieldPath.text("error.reason", in: answer.body) ?? String(decoding: answer.body.prefix(400), as: UTF8.self)
         return failure("it answers \(answer.status): \(reason.prefix(400))")
     }
 

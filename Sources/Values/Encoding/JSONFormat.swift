@@ -64,21 +64,28 @@ package enum JSONFormat {
             TextFormat.append(type, raw, to: &plain)
             plain.withUnsafeBufferPointer { appendString($0, to: &text) }
         case .array(let element):
-            let array = ArrayBytes(raw, element: element.type)
-            let sizes = array.partSizes
-            text.append(UInt8(ascii: "["))
-            for index in 0..<array.count {
-                if index > 0 { text.append(UInt8(ascii: ",")) }
-                for size in sizes where index % size == 0 { text.append(UInt8(ascii: "[")) }
-                if let raw = array.raw(index) {
-                    append(element.type, raw, to: &text)
-                } else {
-                    text.append(contentsOf: "null".utf8)
-                }
-                for size in sizes where (index + 1) % size == 0 { text.append(UInt8(ascii: "]")) }
-            }
-            text.append(UInt8(ascii: "]"))
+            appendArray(ArrayBytes(raw, element: element.type), to: &text) { append(element.type, $0, to: &$1) }
         }
+    }
+
+    /// Appends an SQL array as JSON arrays, nested once for each dimension. `appendElement` writes what is not NULL.
+    @inline(__always)
+    static func appendArray(
+        _ array: ArrayBytes, to text: inout [UInt8], appendElement: (UnsafeRawBufferPointer, inout [UInt8]) -> Void
+    ) {
+        let sizes = array.partSizes
+        text.append(UInt8(ascii: "["))
+        for index in 0..<array.count {
+            if index > 0 { text.append(UInt8(ascii: ",")) }
+            for size in sizes where index % size == 0 { text.append(UInt8(ascii: "[")) }
+            if let raw = array.raw(index) {
+                appendElement(raw, &text)
+            } else {
+                text.append(contentsOf: "null".utf8)
+            }
+            for size in sizes where (index + 1) % size == 0 { text.append(UInt8(ascii: "]")) }
+        }
+        text.append(UInt8(ascii: "]"))
     }
 
     package static func append(_ datum: Datum, type: DataType, to text: inout [UInt8]) {

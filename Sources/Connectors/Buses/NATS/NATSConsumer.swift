@@ -58,7 +58,7 @@ final class NATSConsumer: BusConsumer {
                 sentinel = (place, time)
             } else {
                 try gap("was put back to an earlier state, and has another message \(place) than the one that was read")
-                known = info.flatMap { JSONPath.integer("ack_floor.stream_seq", in: $0) } ?? 0
+                known = info.flatMap { FieldPath.integer("ack_floor.stream_seq", in: $0) } ?? 0
                 info = try remove()
             }
         }
@@ -67,10 +67,10 @@ final class NATSConsumer: BusConsumer {
         if known == nil, info != nil, !acknowledgesEach { info = try remove() }
         let isKept: Bool = info != nil
         let state: [UInt8] = if let info { info } else { try create(after: known) }
-        delivered = JSONPath.integer("delivered.stream_seq", in: state) ?? 0
-        delivery = JSONPath.integer("delivered.consumer_seq", in: state) ?? 0
-        backlog = JSONPath.integer("num_pending", in: state)
-        sequence = known ?? (isKept ? JSONPath.integer("ack_floor.stream_seq", in: state) ?? 0 : delivered)
+        delivered = FieldPath.integer("delivered.stream_seq", in: state) ?? 0
+        delivery = FieldPath.integer("delivered.consumer_seq", in: state) ?? 0
+        backlog = FieldPath.integer("num_pending", in: state)
+        sequence = known ?? (isKept ? FieldPath.integer("ack_floor.stream_seq", in: state) ?? 0 : delivered)
         if sequence == 0 { sequence = max(0, stream.first - 1) }
         try checkBeginning()
     }

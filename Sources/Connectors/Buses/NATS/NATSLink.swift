@@ -110,8 +110,8 @@ final class NATSLink {
         try check(status)
         defer { natsMsg_Destroy(reply) }
         let answer: [UInt8] = Array(Self.body(reply))
-        guard let problem: String = JSONPath.text("error.description", in: answer) else { return answer }
-        guard absent.contains(JSONPath.integer("error.err_code", in: answer) ?? 0) else {
+        guard let problem: String = FieldPath.text("error.description", in: answer) else { return answer }
+        guard absent.contains(FieldPath.integer("error.err_code", in: answer) ?? 0) else {
             throw failure("\(subject): \(problem)")
         }
         return nil

@@ -72,7 +72,8 @@ final class NATSPublisher: BusPublisher {
 
     func confirm() throws(ConnectorError) {
         var deadline: BrokerDeadline = BrokerDeadline()
-        var (problem, sequence): (JSONPath, JSONPath) = (JSONPath("error"), JSONPath("seq"))
+        var problem = FieldPath("error")
+        var sequence = FieldPath("seq")
         while open > 0 {
             let answer: OpaquePointer?
             do {
@@ -89,8 +90,8 @@ final class NATSPublisher: BusPublisher {
             defer { natsMsg_Destroy(answer) }
             let body: UnsafeRawBufferPointer = NATSLink.body(answer)
             if let error: [UInt8] = problem.find(in: body).map({ Array($0) }) {
-                blamesMessage = JSONPath.integer("err_code", in: error) == Self.tooLarge
-                throw link.failure("a message is refused: \(JSONPath.text("description", in: error) ?? "")")
+                blamesMessage = FieldPath.integer("err_code", in: error) == Self.tooLarge
+                throw link.failure("a message is refused: \(FieldPath.text("description", in: error) ?? "")")
             }
             // Other subscribers may answer, too.
             guard sequence.find(in: body) != nil else { continue }
@@ -114,7 +115,7 @@ final class NATSPublisher: BusPublisher {
 
     func look(at route: String?) throws(ConnectorError) {
         guard let route, let answer: [UInt8] = try link.ask("STREAM.NAMES", "{\"subject\":\(NATSLink.quoted(route))}"),
-            JSONPath.text("streams.0", in: answer) == nil
+            FieldPath.text("streams.0", in: answer) == nil
         else { return }
         throw link.failure("no stream takes the subject \"\(route)\": create one", isMissing: true)
     }

@@ -24,19 +24,19 @@ struct NATSStream {
             throw link.failure("there is no stream \"\(name)\": create it there", isMissing: true)
         }
         self.name = name
-        created = JSONPath.text("created", in: info) ?? ""
-        first = JSONPath.integer("state.first_seq", in: info) ?? 0
-        last = JSONPath.integer("state.last_seq", in: info) ?? 0
-        retention = JSONPath.text("config.retention", in: info) ?? ""
-        let perSubject: Int64 = JSONPath.integer("config.max_msgs_per_subject", in: info) ?? 0
-        let mayRollUp: Bool = JSONPath.text("config.allow_rollup_hdrs", in: info) == "true"
-        let count: Int64 = JSONPath.integer("state.messages", in: info) ?? 0
+        created = FieldPath.text("created", in: info) ?? ""
+        first = FieldPath.integer("state.first_seq", in: info) ?? 0
+        last = FieldPath.integer("state.last_seq", in: info) ?? 0
+        retention = FieldPath.text("config.retention", in: info) ?? ""
+        let perSubject: Int64 = FieldPath.integer("config.max_msgs_per_subject", in: info) ?? 0
+        let mayRollUp: Bool = FieldPath.text("config.allow_rollup_hdrs", in: info) == "true"
+        let count: Int64 = FieldPath.integer("state.messages", in: info) ?? 0
         replacesMessages = perSubject > 0 && (mayRollUp || count >= perSubject)
         hasLimits = ["max_age", "max_msgs", "max_bytes"].contains {
-            JSONPath.integer("config.\($0)", in: info) ?? 0 > 0
+            FieldPath.integer("config.\($0)", in: info) ?? 0 > 0
         }
         onlySubject =
-            JSONPath.text("config.subjects.1", in: info) == nil ? JSONPath.text("config.subjects.0", in: info) : nil
+            FieldPath.text("config.subjects.1", in: info) == nil ? FieldPath.text("config.subjects.0", in: info) : nil
     }
 
     /// Adds the first message of a subject in a range of sequences, without a consumer. Returns its sequence, or nil if
@@ -48,10 +48,10 @@ struct NATSStream {
             let answer: [UInt8] = try link.ask(
                 "STREAM.MSG.GET.\(name)", "{\"seq\":\(start + 1),\"next_by_subj\":\(NATSLink.quoted(subject))}",
                 absent: [NATSLink.noMessage]),
-            let sequence: Int64 = JSONPath.integer("message.seq", in: answer), sequence > start, sequence <= end
+            let sequence: Int64 = FieldPath.integer("message.seq", in: answer), sequence > start, sequence <= end
         else { return nil }
         func bytes(_ path: String) -> [UInt8] {
-            JSONPath.text(path, in: answer).flatMap { Data(base64Encoded: $0) }.map { Array($0) } ?? []
+            FieldPath.text(path, in: answer).flatMap { Data(base64Encoded: $0) }.map { Array($0) } ?? []
         }
         // The first line is the protocol's version.
         for line in bytes("message.hdrs").split(whereSeparator: { $0 == 0x0D || $0 == 0x0A }).dropFirst() {
@@ -61,7 +61,7 @@ struct NATSStream {
             }
         }
         let time: Int64? = Self.time(in: answer)
-        Array((JSONPath.text("message.subject", in: answer) ?? "").utf8).withUnsafeBytes { route in
+        Array((FieldPath.text("message.subject", in: answer) ?? "").utf8).withUnsafeBytes { route in
             bytes("message.data").withUnsafeBytes {
                 messages.add(BusMessage(body: $0, route: route, time: time, sequence: sequence))
             }
@@ -76,7 +76,7 @@ struct NATSStream {
 
     private static func time(in answer: [UInt8]) -> Int64? {
         // Digits beyond microseconds are cut off, as for messages that a consumer gets.
-        let stamp: [Substring] = JSONPath.text("message.time", in: answer)?.dropLast().split(separator: ".") ?? []
+        let stamp: [Substring] = FieldPath.text("message.time", in: answer)?.dropLast().split(separator: ".") ?? []
         return OptionType.time(
             (stamp.prefix(1) + stamp.dropFirst().map { $0.prefix(6) }).joined(separator: "."))
     }

@@ -82,7 +82,7 @@ final class AvroDecoder: VersionedDecoder {
             json.append(to: &bytes)
         }
         return node.kind == .union
-            ? String(decoding: bytes, as: UTF8.self) : bytes.withUnsafeBytes { JSONPath.text(of: $0) }
+            ? String(decoding: bytes, as: UTF8.self) : bytes.withUnsafeBytes { FieldPath.text(of: $0) }
     }
 
     func append(_ message: UnsafeRawBufferPointer, to text: inout [UInt8]) throws(RecordRefusal) {

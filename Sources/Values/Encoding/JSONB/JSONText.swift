@@ -120,20 +120,9 @@ package struct JSONText {
             .double where ValueBytes.load(raw, as: Double.self).isFinite:
             TextFormat.append(type, raw, to: &text)
         case .array(let element):
-            let array = ArrayBytes(raw, element: element.type)
-            let sizes = array.partSizes
-            text.append(UInt8(ascii: "["))
-            for index in 0..<array.count {
-                if index > 0 { text.append(UInt8(ascii: ",")) }
-                for size in sizes where index % size == 0 { text.append(UInt8(ascii: "[")) }
-                if let raw = array.raw(index) {
-                    append(element.type, raw, to: &text)
-                } else {
-                    text.append(contentsOf: "null".utf8)
-                }
-                for size in sizes where (index + 1) % size == 0 { text.append(UInt8(ascii: "]")) }
+            JSONFormat.appendArray(ArrayBytes(raw, element: element.type), to: &text) {
+                append(element.type, $0, to: &$1)
             }
-            text.append(UInt8(ascii: "]"))
         default: appendQuoted(type, raw, to: &text)
         }
     }

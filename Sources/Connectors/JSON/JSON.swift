@@ -1,8 +1,9 @@
 internal import Dataflow
 package import Log
 
-/// A JSON value that is written as a Swift literal, for the output of commands and the node's HTTP answers. Unlike
-/// Foundation's JSON, it keeps an object's members in their order.
+/// A JSON value as a tree, which can be written as a Swift literal. It serves the output of commands, the node's HTTP
+/// answers and Iceberg's table metadata. Unlike Foundation's JSON, it keeps an object's members in their order and
+/// numbers of 64 bits exact. Unlike a `Codable` type, it preserves members that Dataprism does not know.
 package enum JSON: Sendable, ExpressibleByStringLiteral, ExpressibleByIntegerLiteral, ExpressibleByBooleanLiteral,
     ExpressibleByArrayLiteral, ExpressibleByDictionaryLiteral
 {
@@ -28,12 +29,6 @@ package enum JSON: Sendable, ExpressibleByStringLiteral, ExpressibleByIntegerLit
     package init(arrayLiteral elements: JSON...) { self = .array(elements) }
     package init(dictionaryLiteral elements: (String, JSON)...) { self = .object(elements.map { ($0, $1) }) }
 
-    /// An object with the members of both.
-    package static func + (first: JSON, second: JSON) -> JSON {
-        guard case .object(let some) = first, case .object(let others) = second else { return first }
-        return .object(some + others)
-    }
-
     /// Whether this is an object without members.
     package var isEmpty: Bool {
         if case .object(let members) = self { return members.isEmpty }
@@ -46,6 +41,19 @@ package enum JSON: Sendable, ExpressibleByStringLiteral, ExpressibleByIntegerLit
         bytes.reserveCapacity(256)
         append(to: &bytes)
         return String(decoding: bytes, as: UTF8.self)
+    }
+
+    /// The value on one line, with the members of every object sorted, so that equal values have the same text.
+    var sortedText: String {
+        switch self {
+        case .string(let text): JSONFormat.quoted(text)
+        case .integer(let value): String(value)
+        case .array(let elements): "[" + elements.map(\.sortedText).joined(separator: ",") + "]"
+        case .object(let members):
+            "{" + members.map { "\(JSONFormat.quoted($0.name)):\($0.value.sortedText)" }.sorted().joined(separator: ",")
+                + "}"
+        case .number, .boolean, .null, .encoded: text
+        }
     }
 
     private func append(to bytes: inout [UInt8]) {
@@ -78,5 +86,22 @@ package enum JSON: Sendable, ExpressibleByStringLiteral, ExpressibleByIntegerLit
     private static func append(_ text: String, to bytes: inout [UInt8]) {
         var text = text
         text.withUTF8 { JSONFormat.appendString($0, to: &bytes) }
+    }
+}
+
+extension JSON: Equatable {
+    /// Compares two values, and ignores the order of an object's members.
+    package static func == (first: JSON, second: JSON) -> Bool {
+        switch (first, second) {
+        case (.string(let one), .string(let other)): one == other
+        case (.integer(let one), .integer(let other)): one == other
+        case (.number(let one), .number(let other)): one == other
+        case (.boolean(let one), .boolean(let other)): one == other
+        case (.null, .null): true
+        case (.encoded(let one), .encoded(let other)): one == other
+        case (.array(let one), .array(let other)): one == other
+        case (.object, .object): first.members == second.members
+        default: false
+        }
     }
 }

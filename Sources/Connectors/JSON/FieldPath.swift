@@ -4,7 +4,7 @@ internal import Reading
 /// Finds a value in a JSON text by a path such as `data.items` or `$.results[0].id`, without building a tree.
 /// Connectors use it for options that name a field, and to read servers' answers. A name may itself have dots, and a
 /// negative index counts from the end.
-struct JSONPath {
+struct FieldPath {
     let text: String
     /// Names and indexes, with a dot between two.
     private let steps: [UInt8]
@@ -28,7 +28,8 @@ struct JSONPath {
                     rest.starts(with: $0.name) && rest.dropFirst($0.name.count).first ?? dot == dot
                 }
                 guard let field else { return nil }
-                (value, rest) = (field.value, rest.dropFirst(field.name.count + 1))
+                value = field.value
+                rest = rest.dropFirst(field.name.count + 1)
             } else {
                 let step: ArraySlice<UInt8> = rest.prefix { $0 != dot }
                 guard fields.read(array: value), let number: Int = Int(String(decoding: step, as: UTF8.self)) else {
@@ -36,7 +37,8 @@ struct JSONPath {
                 }
                 let index: Int = number < 0 ? fields.fields.count + number : number
                 guard fields.fields.indices.contains(index) else { return nil }
-                (value, rest) = (fields.fields[index].value, rest.dropFirst(step.count + 1))
+                value = fields.fields[index].value
+                rest = rest.dropFirst(step.count + 1)
             }
         }
         return value
@@ -44,7 +46,7 @@ struct JSONPath {
 
     /// The text of a string, or another value as it is written. nil for `null`, and if there is none.
     static func text(_ path: String, in document: [UInt8]) -> String? {
-        var path: JSONPath = JSONPath(path)
+        var path = FieldPath(path)
         return document.withUnsafeBytes { path.find(in: $0).flatMap(text) }
     }
 
