@@ -110,7 +110,7 @@ extension SnapshotCommand {
             }
             print("the snapshot of epoch \(outcome.epoch) is checked and kept")
             guard !outcome.lost.isEmpty else { return }
-            let epochs: String = Alike.list(outcome.lost.map { String($0) })
+            let epochs: String = Alike.list(outcome.lost.map { "\($0)" })
             print(
                 outcome.lost.count == 1
                     ? "the snapshot of epoch \(epochs) has files missing from the place of snapshots"

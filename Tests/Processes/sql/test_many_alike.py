@@ -29,7 +29,7 @@ def test_a_drop_counts_its_views_and_alerts(bare: Bare) -> None:
 def test_a_plan_folds_its_harmless_effects(bare: Bare, folder: Path) -> None:
     bare.start().sql("CREATE TABLE t (a int)")
     (folder / "views.sql").write_text("CREATE TABLE t (a int);" + views())
-    told = bare.command("plan", str(folder / "views.sql"))
+    told = bare.command("release", "plan", str(folder / "views.sql"))
     assert told.count("is added") == 1 and "likewise for 29 others" in told
 
 

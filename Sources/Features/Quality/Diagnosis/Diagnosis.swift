@@ -360,7 +360,8 @@ package struct Diagnosis {
         let (flow, status, name) = (survey.flow(id), measures.connectors[id], survey.quoted(id))
         var cause: Cause = Cause(kind: .source, subject: survey.name(id), finding: "")
         if status?.state == .paused {
-            (cause.finding, cause.advice) = ("The source \(name) is paused.", "Resume it with ALTER SOURCE … RESUME.")
+            cause.finding = "The source \(name) is paused."
+            cause.advice = "Resume it with ALTER SOURCE … RESUME."
         } else if flow.failure != nil || status?.isFailing == true {
             cause.finding =
                 "The source \(name) cannot be read\(survey.error(flow.failure ?? status?.lastError, of: id))."
@@ -414,7 +415,8 @@ package struct Diagnosis {
         let name: String = survey.quoted(sink.id)
         var cause: Cause = Cause(kind: .sink, subject: survey.name(sink.id), finding: "")
         if status.state == .paused {
-            (cause.finding, cause.advice) = ("The sink \(name) is paused.", "Resume it with ALTER SINK … RESUME.")
+            cause.finding = "The sink \(name) is paused."
+            cause.advice = "Resume it with ALTER SINK … RESUME."
             if sink.orders?.isPaused != true {
                 cause.finding = "The sink \(name) is paused\(survey.error(status.lastError, of: sink.id))."
                 cause.advice = "It goes on when its owner has the rights that it needs. Nothing is lost meanwhile."
