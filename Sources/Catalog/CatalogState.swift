@@ -38,11 +38,18 @@ package struct CatalogState: Sendable {
     package private(set) var releases: Releases = Releases()
     /// The index of the deployed nodes that new relations may share.
     package private(set) var known: KnownNodes = KnownNodes()
-    /// Whether a new relation's id gets a number. A session sets this before it compiles a statement. Otherwise the id
-    /// is the relation's name, as it is in the oldest control logs.
-    package var numbersIDs: Bool = false
+    /// Whether a new relation's id is its bare name. This is true only in ``withNamesAsIDsForTests``.
+    private var usesNamesAsIDs: Bool = false
 
     package init() {}
+
+    /// An empty catalog in which a new relation's id is its name, so that a test can refer to the relation by that name.
+    /// The product must not use it, because a relation that is dropped and created again would get the same id.
+    package static var withNamesAsIDsForTests: CatalogState {
+        var state: CatalogState = CatalogState()
+        state.usesNamesAsIDs = true
+        return state
+    }
 
     /// All nodes in the order of their deployment, which is a topological order. The first call after a change copies them.
     package var nodes: [GraphNode] { graph.values }
@@ -107,7 +114,7 @@ package struct CatalogState: Sendable {
 
     /// The id for the next relation that is created.
     package func newID(for name: String) -> RelationID {
-        guard numbersIDs else { return RelationID(name) }
+        if usesNamesAsIDs { return RelationID(name) }
         var id: RelationID = RelationID(name, number: nextOperator)
         // An id without a number may look like one that has one.
         while self[id] != nil { id = RelationID(id.rawValue, number: nextOperator) }

@@ -28,7 +28,7 @@ struct PluginConnector: ConnectorKind {
             }
             guard part.signature.kind == .sink else {
                 description.source = .init(
-                    help: part.signature.help, options: own + [.tasks()], rules: ReadingRules.origins)
+                    help: part.signature.help, options: own + [.tasks()])
                 continue
             }
             let rows: ConnectorOption = ConnectorOption(

@@ -11,7 +11,6 @@ extension CatalogService {
     /// The relations that statements can name, and the version to expect when changing them.
     @NodeActor package func catalog() -> (Catalog, version: Int64) {
         var catalog = Catalog(catalogState.state)
-        catalog.state.numbersIDs = true
         catalog.isLogInKafka = isLogInKafka
         catalog.hasFormerNodes = !keepsHistory
         return (catalog, catalogState.version)

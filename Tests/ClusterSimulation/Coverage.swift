@@ -13,7 +13,7 @@ package enum RareState: Int, Sendable, CaseIterable {
     case pausedCoordinator, generationSkippedByReader
     case viewBuiltAside, viewFedIn, statementRefusedForOlderMember, newStatementAccepted
     case snapshotRestored, snapshotPassedOver, inputTrimmed
-    case viewTooLarge, viewSlow, laneRestored
+    case viewTooLarge, viewSlow, dataflowRestored
     case stateHandedOver, snapshotAddedAcrossHandover
     case killedInTakeover, killedInPreparation, killedInSplit, killedInTransfer, killedInEmptying, killedInPause
     case sinkDeparted, rowsRemembered, differenceWritten, rowLeftToNextBatch, batchMadeAgain, sinkFenced

@@ -170,7 +170,7 @@ struct SinkShards {
             for node in setup.nodes {
                 guard case .sink(let sink) = node.kind, let input = inputs[node.inputs[0]] else { continue }
                 let former = setup.inherited?[sink.id].map { departed.removeValue(forKey: $0) }
-                if case .some(nil) = former { return "no lane has left changes for \(sink.id.rawValue)" }
+                if case .some(nil) = former { return "no dataflow has left changes for \(sink.id.rawValue)" }
                 let isFed = setup.nodes.contains {
                     if case .view(let view) = $0.kind { view.id == input } else { false }
                 }
@@ -178,7 +178,7 @@ struct SinkShards {
                     logic: Rows.logic(of: input), first: input == "t" ? start : 0, end: 0, place: installs)
                 if let handover = setup.handover {
                     guard let old = dataflows[dataflow]?.shards.removeValue(forKey: handover.former.sink) else {
-                        return "the main lane has no changes of \(handover.former.sink.rawValue)"
+                        return "the main dataflow has no changes of \(handover.former.sink.rawValue)"
                     }
                     var shard = SinkShard(node: node.id, term: term, feeding: .flows, after: old)
                     shard.takeOver(from: old, at: dataflows[dataflow]?.position ?? 0, epoch: handover.epoch + 1)

@@ -38,7 +38,7 @@ extension World {
     /// All nodes have carried out a command.
     mutating func commanded(_ index: Int, _ drive: Drive, _ command: EpochDriver.Command, _ dataflow: DataflowID) {
         if let source = drive.restores.removeValue(forKey: dataflow) {
-            occurred(.laneRestored)
+            occurred(.dataflowRestored)
             return self.command(index, drive, .restore(source), dataflow)
         }
         guard case .run(let plan) = command else { return self.drive(index, .done(dataflow, [])) }

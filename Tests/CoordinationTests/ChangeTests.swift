@@ -84,7 +84,6 @@ struct ChangeTests {
 
     @Test func anIDIsNeverUsedAgain() {
         var catalog = CatalogState()
-        catalog.numbersIDs = true
         var seen: Set<RelationID> = []
         for _ in 0..<3 {
             let id = catalog.newID(for: "v")

@@ -11,7 +11,7 @@ import SQL
 final class PipelineHarness {
     var workerCount: Int { workers.count }
     var workers: [Worker]
-    private(set) var catalog = Catalog()
+    private(set) var catalog = Catalog(CatalogState.withNamesAsIDsForTests)
     var rng: SeededGenerator
     var rowOutputs: [RowOutputs]
     var decoders: [String: [SourceDecoder]] = [:]

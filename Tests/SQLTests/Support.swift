@@ -7,7 +7,7 @@ import Testing
 
 /// A catalog that statements are applied to, as the control log's fold does it.
 struct Pipeline {
-    var catalog = Catalog()
+    var catalog = Catalog(CatalogState.withNamesAsIDsForTests)
     private var check = GraphCheck()
 
     init() {}

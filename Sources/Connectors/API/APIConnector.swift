@@ -61,7 +61,7 @@ struct APIConnector: ConnectorKind {
                 ).inPlace,
                 ConnectorOption("max_bytes", .integer(1...1 << 30), "The largest answer.", standard: "67108864")
                     .inPlace,
-            ], hasLoadPhase: true, columnOptions: ["parameter_column"], rules: ReadingRules.messages,
+            ], hasLoadPhase: true, columnOptions: ["parameter_column"],
             complete: complete, check: check,
             notice: { $0.options["mode"] == "events" ? "events without an id may be missed or come twice" : nil }),
         connection: [

@@ -25,7 +25,7 @@ struct BucketConnector: ConnectorKind {
                 ).inPlace,
                 .tasks(),
             ],
-            hasLoadPhase: true, rules: ReadingRules.origins,
+            hasLoadPhase: true,
             complete: { (options, _) throws(OptionProblem) in try BucketAccess.check(options) }),
         sink: .init(
             help: "Writes changes to objects, exactly once, in folders by time.",

@@ -63,7 +63,7 @@ struct DatabaseConnector: ConsumingConnector {
                         "overlap", .text,
                         "How far each poll goes back, beyond the open transactions that it sees: an interval or a number, as the cursor. By default, 1 minute or 1000."
                     ).inPlace,
-                ], hasFormat: false, copiesTables: true, hasLoadPhase: true, rules: ReadingRules.origins,
+                ], hasFormat: false, copiesTables: true, hasLoadPhase: true,
                 check: Self.check, notice: { kind.spelling == .mySQL ? nil : PostgresSession.notice(of: $0) }),
             sink: .init(
                 help: "Keeps a table of \(kind.product.name) [equal to its input](databases.md#sinks), exactly once.",

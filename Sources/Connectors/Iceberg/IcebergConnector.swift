@@ -24,7 +24,7 @@ struct IcebergConnector: ConnectorKind {
                 ).inPlace,
                 DeclinedColumns.option,
             ],
-            hasFormat: false, hasLoadPhase: true, rules: ReadingRules.origins,
+            hasFormat: false, hasLoadPhase: true,
             complete: { (options, _) throws(OptionProblem) in try IcebergAccess.check(options) }),
         sink: .init(
             help: "Keeps an [Iceberg](iceberg.md) table equal to its input, exactly once.",

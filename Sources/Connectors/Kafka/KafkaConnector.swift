@@ -42,7 +42,6 @@ struct KafkaConnector: ConnectorKind {
             FieldNames.versionOption, .tasks(), DeclinedColumns.option,
         ] + KafkaPart.allCases.map(\.option) + KafkaAccess.properties,
         storages: [.stored, .virtual], hasLoadPhase: true, columnOptions: KafkaPart.allCases.map(\.name),
-        rules: ReadingRules.messages,
         complete: complete, check: check, notice: notice)
 
     let description = ConnectorDescription(

@@ -52,7 +52,6 @@ struct CasePlan: Sendable {
         // A project is also checked as a whole, so that CI finds a wrong rule or grant without a node.
         if source.isProject { _ = try ConfigurationFailure.of { try Pipeline(text) } }
         var catalog: Catalog = .forFiles
-        catalog.state.numbersIDs = true
         do throws(SQLError) {
             for parsed in try SQLCompiler.parse(text.text, own: Features.all.statements) {
                 if source.isProject, try parsed.draft(catalog, ConnectorRegistry.shared.descriptions) != nil {

@@ -41,7 +41,6 @@ struct Pipeline: Sendable {
             draft = try ReleaseDraft(text: text.text, file: text.name, own: Features.all.statements)
             let connectors: [ConnectorDescription] = ConnectorRegistry.shared.descriptions
             var (catalog, checked): (Catalog, ReleaseDraft) = (.forFiles, draft)
-            catalog.state.numbersIDs = true
             catalog.mayLackStoredTables = !isLastCheck
             // Only a node asks sources for their columns. So the check ends before the first source that must be asked.
             var last: SQLError?

@@ -65,8 +65,6 @@ package struct ConnectorDescription: Sendable {
         package var formats: [FormatDescription] = []
         /// The options that name a column which the connector fills itself.
         package var columnOptions: [String]
-        /// The last reading rules that changed how it reads.
-        package var rules: ReadingRules
         /// The columns of its tables, depending on their options. nil if each table declares its own.
         package var columns: (@Sendable (_ options: [String: String]) -> FixedColumns)?
         /// Fills in options that follow from the table's name, and refuses options that cannot be combined.
@@ -81,7 +79,6 @@ package struct ConnectorDescription: Sendable {
             help: String, options: [ConnectorOption] = [], storages: [Storage] = [.stored], isPushed: Bool = false,
             hasFormat: Bool = true, copiesTables: Bool = false, hasLoadPhase: Bool = false,
             columnOptions: [String] = [],
-            rules: ReadingRules = .lenient,
             columns: (@Sendable ([String: String]) -> FixedColumns)? = nil,
             complete: (@Sendable (inout [String: String], String) throws(OptionProblem) -> Void)? = nil,
             check: (@Sendable (TableSchema) throws(OptionProblem) -> Void)? = nil,
@@ -95,7 +92,6 @@ package struct ConnectorDescription: Sendable {
             self.isPushed = isPushed
             self.hasFormat = hasFormat
             self.columnOptions = columnOptions
-            self.rules = rules
             self.columns = columns
             self.complete = complete
             self.check = check

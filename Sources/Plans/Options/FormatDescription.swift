@@ -17,8 +17,6 @@ package struct FormatDescription: Sendable {
     package var isText: Bool
     /// The form in which the log holds its records.
     package var logForm: TableSchema.Format
-    /// The last reading rules that changed how it is read.
-    package var rules: ReadingRules
     /// Refuses a table that cannot have this format. `given` are the columns that the transport fills.
     package var check: (@Sendable (_ table: TableSchema, _ given: [String]) throws(OptionProblem) -> Void)?
 
@@ -50,7 +48,6 @@ package struct FormatDescription: Sendable {
     package init(
         name: String, title: String? = nil, help: String, options: [ConnectorOption] = [], endings: [String] = [],
         output: Output? = nil, isText: Bool = true, logForm: TableSchema.Format = .json,
-        rules: ReadingRules = .lenient,
         check: (@Sendable (TableSchema, [String]) throws(OptionProblem) -> Void)? = nil
     ) {
         self.name = name
@@ -61,7 +58,6 @@ package struct FormatDescription: Sendable {
         self.output = output
         self.isText = isText
         self.logForm = logForm
-        self.rules = rules
         self.check = check
     }
 

@@ -34,9 +34,6 @@ package struct ReadingRules: Hashable, Sendable {
     /// The rules for files whose stored positions were counted without the changes of ``exact``.
     package var beforeExactFiles: ReadingRules { includes(.origins) ? .origins : self }
 
-    /// Returns the newer of the two versions.
-    package func orNewer(_ other: ReadingRules) -> ReadingRules { includes(other) ? self : other }
-
     private func includes(_ version: ReadingRules) -> Bool { number >= version.number }
 }
 

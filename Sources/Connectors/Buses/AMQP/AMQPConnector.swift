@@ -24,7 +24,7 @@ struct AMQPConnector: BusConnector {
                 ConnectorOption(
                     "queue_type", .oneOf(["classic", "quorum"]), "The type of that queue.", standard: "classic"),
             ] + BusSource.options(parts, idHeader: "message_id"),
-            columnOptions: parts.map(\.name), rules: ReadingRules.messages, complete: complete, check: BusPart.check,
+            columnOptions: parts.map(\.name), complete: complete, check: BusPart.check,
             notice: { BusSource.notice($0, inputs: max(1, BusSource.list($0.options["queue"]).count)) }),
         sink: sink(
             "Publishes each change as a persistent [AMQP message](buses.md#sinks), at least once.",

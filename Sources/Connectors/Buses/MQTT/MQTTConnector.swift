@@ -24,7 +24,7 @@ struct MQTTConnector: BusConnector {
                     "For MQTT 5: how long the broker keeps messages for a source that is away.", standard: "7 days"
                 ).inPlace,
             ] + BusSource.options(parts, idHeader: "message_id"),
-            columnOptions: parts.map(\.name), rules: ReadingRules.messages, complete: complete, check: check,
+            columnOptions: parts.map(\.name), complete: complete, check: check,
             notice: { BusSource.notice($0, inputs: 1) }),
         sink: sink(
             "Publishes each change as an [MQTT message](buses.md#sinks) with QoS 1, at least once.",

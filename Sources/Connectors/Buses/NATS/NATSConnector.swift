@@ -28,7 +28,7 @@ struct NATSConnector: BusConnector {
                     standard: "stop"
                 ).inPlace,
             ] + BusSource.options(parts, idHeader: "Nats-Msg-Id"),
-            columnOptions: parts.map(\.name), rules: ReadingRules.messages, complete: complete, check: BusPart.check,
+            columnOptions: parts.map(\.name), complete: complete, check: BusPart.check,
             notice: notice),
         sink: sink(
             "Publishes each change to a [JetStream stream](buses.md#sinks), which drops repeats by their `Nats-Msg-Id`.",

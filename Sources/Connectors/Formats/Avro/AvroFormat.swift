@@ -13,7 +13,7 @@ struct AvroFormat: SchemaFormat, SchemaWriting, PackedFormat {
         output: .init(
             mediaType: "application/avro", ending: ".avro", options: SchemaRegistry.options + [.subject, .exact],
             check: SchemaSink.check),
-        isText: false, rules: ReadingRules.origins
+        isText: false
     ) { (table, _) throws(OptionProblem) in try check(table) }
 
     func reader(_ input: FormatInput) -> any RecordReader {

@@ -15,8 +15,7 @@ struct DebeziumAvroFormat: SchemaFormat, SchemaWriting {
         output: .init(mediaType: "application/avro", ending: ".avro", options: SchemaRegistry.options + [.subject]) {
             (connector, options) throws(OptionProblem) in
             try check(options, isOfFiles: SchemaSink.filing.contains(connector))
-        }, isText: false,
-        rules: ReadingRules.origins
+        }, isText: false
     ) { (table, _) throws(OptionProblem) in try check(table.options, isOfFiles: table.readsFiles) }
 
     private static func check(_ options: [String: String], isOfFiles: Bool) throws(OptionProblem) {

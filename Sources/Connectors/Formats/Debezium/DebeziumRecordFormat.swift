@@ -14,7 +14,7 @@ package struct DebeziumRecordFormat: RecordFormat {
                 "binary_handling", .oneOf(["bytes", "base64", "base64-url-safe", "hex"]),
                 "Debezium's `binary.handling.mode`.", standard: "bytes"),
         ],
-        output: .init(mediaType: "application/x-ndjson", ending: ".ndjson"), rules: ReadingRules.origins)
+        output: .init(mediaType: "application/x-ndjson", ending: ".ndjson"))
 
     package init() {}
 

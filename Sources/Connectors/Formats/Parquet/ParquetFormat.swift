@@ -12,7 +12,7 @@ struct ParquetFormat: PackedFormat, PreparedFormat {
         output: .init(mediaType: "application/vnd.apache.parquet", ending: ".parquet", options: [.exact]) {
             (connector, _) throws(OptionProblem) in try check(connector)
         },
-        isText: false, rules: ReadingRules.origins
+        isText: false
     ) { (table, _) throws(OptionProblem) in if !table.readsFiles { try check(table.connector) } }
 
     private static func check(_ connector: String) throws(OptionProblem) {

@@ -14,7 +14,7 @@ struct ProtobufFormat: SchemaFormat, SchemaWriting, PackedFormat {
             mediaType: "application/x-protobuf; delimited=true", ending: ".binpb",
             options: options + [.subject, .exact],
             check: SchemaSink.check),
-        isText: false, rules: ReadingRules.origins
+        isText: false
     ) { (table, _) throws(OptionProblem) in
         try check(table)
         guard table.options["schema"] == nil, table.options["schema_registry"] == nil else { return }

@@ -14,8 +14,7 @@ struct JSONSchemaFormat: SchemaWriting, DescribedFormat {
             try SchemaSink.check(connector, options)
             guard options["schema_registry"] == nil else { return }
             throw OptionProblem("format \"json_schema\" needs the option \"schema_registry\"", option: "format")
-        },
-        rules: ReadingRules.origins
+        }
     ) { (table, _) throws(OptionProblem) in try SchemaRegistry.check(table.options) }
 
     func reader(_ input: FormatInput) -> any RecordReader { JSONRecordFormat().reader(input) }

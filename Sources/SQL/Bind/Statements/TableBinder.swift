@@ -25,14 +25,13 @@ enum TableBinder {
         let allowsNullTimes: Bool = time.map { columns[$0.column].isNullable } == true
         // Records without an event time are refused, so only tombstones lack it.
         if let time, primaryKey.isEmpty { columns[time.column].isNullable = false }
-        let newRules: ReadingRules = catalog.numbersIDs ? ReadingRules.newest : options.rules
         let topic: String =
             create.formerTopic.flatMap { catalog.relations(with: .topic($0)).isEmpty ? $0 : nil }
             ?? TopicName.of(create.name, options, columns, after: old?.schema, catalog)
         var schema = TableSchema(
             name: name, topic: topic, columns: columns, primaryKey: primaryKey, eventTime: time,
             format: options.logForm, connector: options.connector,
-            options: options.options, rules: rules(ofTopic: topic, catalog) ?? newRules)
+            options: options.options, rules: rules(ofTopic: topic, catalog) ?? ReadingRules.newest)
         schema.id = catalog.newID(for: name)
         TopicName.keepApart(&schema, after: old?.schema, catalog)
         if create.hasNullKeys { schema.hasNullKeys = true }

@@ -79,9 +79,6 @@ struct TableOptions {
         }
     }
 
-    /// The reading rules of a new topic.
-    var rules: ReadingRules { source.rules.orNewer(format?.rules ?? source.rules) }
-
     /// Refuses options that do not go with the table's columns.
     func check(_ table: TableSchema) throws(OptionProblem) {
         try source.check?(table)

@@ -35,7 +35,6 @@ extension Catalog {
             relations(in: Temporary.schema).compactMap(\.numberedOID).max().map { Int($0) - Relation.firstOID } ?? 0
         var catalog: Catalog = self
         catalog.apply(.setSchema(Namespace(name: Temporary.schema, number: max(last, Temporary.firstNumber))))
-        catalog.state.numbersIDs = true
         return catalog
     }
 }
