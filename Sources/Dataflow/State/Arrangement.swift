@@ -1,6 +1,7 @@
 internal import CXXHash
 
-/// The stored rows of one side of a join, indexed by the join's key. Each key has a chain of rows with their weights.
+/// The hash table of a join, which stores the rows of one side by the join's key. Each key has a *slot* (its number in
+/// a ``KeyTable``), and a linked chain of rows with their weights.
 final class Arrangement {
     let rows: RowStore
     let encoded = EncodedKeys()
@@ -16,27 +17,29 @@ final class Arrangement {
     /// For each row, the next and previous row of its chain (−1 for none), its key's slot and its weight.
     private(set) var links: UnsafeMutablePointer<Link>
     private var linkCapacity = 64
-    /// Rows by their full contents. Insertions do not need this, so it gets a key's rows when its first retraction comes.
+    /// Finds rows by their full contents. Insertions do not need this index, so it gets a key's rows only when the
+    /// key's first retraction arrives.
     private var index: ContentIndex?
     /// For each key slot, whether the index has its rows.
     private var indexedKeys = StateArray<Bool>()
-    /// The rows that it is about to get. The array keeps its room.
+    /// The rows that are about to be added to `index`. The array keeps its capacity.
     private var unindexed: [Int32] = []
     private var pace = ExpiryPace()
-    /// For a join that compares by order. It has the rows of the keys that are ``isRanged(_:)``.
+    /// The interval index of a join with inequalities. It has the rows of the keys that are ``isRanged(_:)``.
     private let ranges: SpanIndex?
-    /// Rows that it is about to get.
+    /// The rows that are about to be added to `ranges`.
     private var unranged: [(number: Int32, slot: Int32)] = []
     let notes: RowJournal.Notes
-    /// Rows that have gone, but that `notes` may name.
+    /// Removed rows that stay in the store, because `notes` may still refer to them.
     private var leaving: [Int32] = []
-    /// For each key slot, how often its chain was long when it was followed. Slots beyond its end have never been.
+    /// For each key slot, how often a search has found its chain long. Slots beyond the array's end count as 0.
     private var longWalks: ContiguousArray<UInt8> = []
     /// Whether a search has met a key with many rows.
     private(set) var hasLargeKeys: Bool = false
-    /// An index costs more than a few walks along a chain, and more than any along a short one.
+    /// A key gets an interval index after `longWalksMax` walks along a chain longer than `shortChainMax`. Before that,
+    /// the index would cost more than the walks.
     private static let (shortChainMax, longWalksMax): (Int, UInt8) = (32, 3)
-    /// nil once a stored row has changed or gone, or if rows expire.
+    /// Tracks new rows for snapshots. nil once a stored row has changed or gone, or if rows expire.
     private(set) var growth: Growth?
 
     /// Whether its rows have nothing but their key. Each key then has one row, whose weight is the key's count.
@@ -56,7 +59,7 @@ final class Arrangement {
     struct Tally: BitwiseCopyable {
         /// The sum of the partners' weights. It may be negative within an epoch.
         var partners: Int64
-        /// The output shows the row as having a partner.
+        /// Whether the output shows the row as having a partner.
         var isShown: Bool
         var isTouched: Bool
 
@@ -161,7 +164,7 @@ final class Arrangement {
         return delta.kept { row in strict.allSatisfy { !delta.columns[$0].isNull(row) } }
     }
 
-    /// The other rows, which never have partners.
+    /// The rows of a batch that never have partners, because their key has a NULL.
     func withNullKeys(_ delta: Delta) -> Delta {
         delta.kept { row in strict.contains { delta.columns[$0].isNull(row) } }
     }
@@ -268,7 +271,8 @@ final class Arrangement {
 
     private func addRanges() { if !unranged.isEmpty { ranges?.insert(exchange(&unranged, with: []), of: rows) } }
 
-    /// What these rows of a batch of this side search for. `slots` has the other side's slot for each row of the batch.
+    /// Builds the searches for these rows of a batch of this side. `slots` has the other side's slot for each row of
+    /// the batch.
     private func probes(_ places: [Int32], of batch: Delta, _ slots: UnsafePointer<Int32>, prefix: [UInt8])
         -> ContiguousArray<SpanIndex.Probe>
     {
@@ -341,7 +345,7 @@ final class Arrangement {
             grow()
             var newKeys: Int = 0
             for row in 0..<delta.count where heads[Int(slots[row])] < 0 {
-                // Any number of a row keeps the key's further rows of this batch from counting as new.
+                // This placeholder keeps the key's further rows in this batch from counting as new.
                 heads[Int(slots[row])] = 0
                 firsts[newKeys] = Int32(row)
                 newKeys += 1
@@ -505,7 +509,7 @@ final class Arrangement {
         if notes.isEmpty { rows.remove(number) } else { leaving.append(number) }
     }
 
-    /// Tells snapshots of a row's change. While its tally is touched, the journal has taken the whole row back.
+    /// Records a row's change for snapshots. While the row's tally is touched, the journal has retracted the whole row.
     @inline(__always)
     private func note(_ number: Int32, weight: Int64) {
         let slot: Int32 = links[Int(number)].slot
@@ -515,7 +519,7 @@ final class Arrangement {
         if !tally.isTouched { notes.add(number, weight: weight, of: slot, tally: tally.partners) }
     }
 
-    /// The rows of a key. It stops counting beyond `limit`.
+    /// Counts the rows of a key, and stops counting beyond `limit`.
     func count(of slot: Int32, upTo limit: Int) -> Int {
         var count: Int = 0
         var current: Int32 = heads[Int(slot)]

@@ -1,6 +1,8 @@
-/// Copies of rows or bytes that have to wait. They count against the budget of backlogs, and go to disk beyond it.
+/// Holds copies of rows or bytes that have to wait until they are processed. The copies count against the memory budget
+/// of backlogs, and go to disk beyond it, so a long queue cannot exhaust the node's memory.
 ///
-/// What it returns keeps its block alive, so it may outlive the area. Use one value at a time: its copies share a block.
+/// A returned copy keeps its block alive, so it may outlive the area. Use one `BacklogArea` value at a time, because
+/// copies of the struct share a block.
 package struct BacklogArea: Sendable {
     // SAFETY: each part of the memory is written once, before it is shared.
     private final class Block: @unchecked Sendable {
@@ -16,12 +18,12 @@ package struct BacklogArea: Sendable {
     }
 
     private var block: Block?
-    /// Bytes of the newest block that are taken, and the bytes of all blocks.
+    /// The bytes in use of the newest block, and the size of all blocks.
     private var (used, total): (Int, Int) = (0, 0)
 
     /// Fewer bytes than this are not worth a copy.
     package static let bytesMin: Int = 8 << 20
-    /// What columns are aligned to. Loops may read so many bytes beyond their end.
+    /// The alignment of columns. Loops may read this many bytes beyond a column's end.
     private static let alignment: Int = 64
 
     package init() {}
@@ -45,7 +47,7 @@ package struct BacklogArea: Sendable {
         Delta(columns: delta.columns.map { keep($0) }, weights: delta.weights.map { keep($0) }, count: delta.count)
     }
 
-    /// Wide numbers point into their blocks, so those stay where they are.
+    /// Copies a column. The blocks of wide numbers are not copied, because the values point into them.
     private mutating func keep(_ column: Column) -> Column {
         Column(
             type: column.type, count: column.count, validity: column.validity, values: keep(column.values),

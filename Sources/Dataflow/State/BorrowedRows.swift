@@ -1,6 +1,10 @@
-/// How a version of a table finds its columns in the rows that it has given to another version.
+// Lets two versions of a table with a key share one copy of the rows, for example after a column was added. One
+// version, the *lender*, stores the rows. `BorrowedRows` shows them to queries in the columns of the other version, the
+// *borrower*.
+
+/// Says how a version of a table finds its columns in the rows that it has handed to another version.
 struct PreviousColumns {
-    /// Over the other version's columns, followed by the dropped ones.
+    /// Maps from the other version's columns, followed by the dropped columns.
     let origins: ColumnOrigins
     /// The columns that the other version lacks, as they were when it took the rows. nil if there are none.
     let dropped: RowStore?
@@ -19,7 +23,8 @@ package final class BorrowedRows: ShardRows, @unchecked Sendable {
     let own: TableRows
     let lender: TableRows
     let columns: PreviousColumns
-    /// If the lender lacks some of the borrower's columns: the last epoch at which the borrower had the rows. Later epochs show these.
+    /// If the lender lacks some of the borrower's columns, the last epoch at which the borrower had the rows. Later
+    /// epochs show the rows of that epoch.
     package let lastEpoch: Int64?
     private let firstLayout: Int
     private let constants: [Int]
@@ -37,7 +42,7 @@ package final class BorrowedRows: ShardRows, @unchecked Sendable {
         constants = columns.origins.constants
     }
 
-    /// False once the rows have other numbers than their dropped columns.
+    /// False once the rows were renumbered, so that they no longer line up with their dropped columns.
     package var isReadable: Bool { columns.dropped == nil || lender.layout == firstLayout }
 
     package var types: [DataType] { own.types }

@@ -1,4 +1,6 @@
-/// How the rows of one version of a table come from those of another: each column is one of the other version's, or a constant.
+/// Maps the rows of one version of a table to another version without computing anything: each column is a column of
+/// the other version, or a constant. That covers added, dropped and reordered columns, so stored rows can be kept when
+/// the table changes in these ways.
 package struct ColumnOrigins: Hashable, Sendable, Codable {
     /// For each column, a column of the other version or a literal.
     package let values: [Expression]
@@ -27,7 +29,7 @@ package struct ColumnOrigins: Hashable, Sendable, Codable {
 
     var types: [DataType] { values.map(\.type) }
 
-    /// The other version's column that this one comes from. nil for a constant.
+    /// The other version's column that this column comes from. nil for a constant.
     func origin(of column: Int) -> Int? {
         if case .column(let origin, _) = values[column] { origin } else { nil }
     }
@@ -35,13 +37,13 @@ package struct ColumnOrigins: Hashable, Sendable, Codable {
     /// The columns that the other version lacks.
     package var constants: [Int] { values.indices.filter { origin(of: $0) == nil } }
 
-    /// The columns of the other version, which has so many, that this one lacks.
+    /// The columns of the other version, which has `width` columns, that this version lacks.
     package func unused(among width: Int) -> [Int] {
         let used: Set<Int> = Set(values.indices.compactMap(origin(of:)))
         return (0..<width).filter { !used.contains($0) }
     }
 
-    /// The other version's columns that give these. nil stands for all.
+    /// The other version's columns that the `needed` columns come from. nil stands for all.
     func origins(of needed: Set<Int>?) -> Set<Int>? { needed.map { Set($0.compactMap(origin(of:))) } }
 
     /// Whether the other version can have columns of these types.
@@ -62,7 +64,7 @@ package struct ColumnOrigins: Hashable, Sendable, Codable {
         return Delta(columns: columns, weights: rows.weights, count: rows.count)
     }
 
-    /// An expression over this version's columns, over those of the other version.
+    /// Rewrites an expression over this version's columns to read the other version's columns.
     package func substituted(in expression: Expression) -> Expression {
         expression.rewriting { if case .column(let column, _) = $0 { values[column] } else { nil } }
     }
@@ -80,7 +82,7 @@ package struct ColumnOrigins: Hashable, Sendable, Codable {
     }
 }
 
-/// How snapshots of cold state store it. This is a part of their format.
+/// The form in which snapshots of state on disk store the origins. It is part of their format.
 extension ColumnOrigins {
     /// One row with two fields for each column: its origin or −1, and its constant or NULL.
     var row: Delta {
@@ -95,7 +97,7 @@ extension ColumnOrigins {
         return Delta(columns: fields, count: 1)
     }
 
-    /// nil unless it is such a row.
+    /// Decodes a ``row``. Returns nil if the row has another form.
     init?(row: Delta) {
         guard row.count == 1, row.columns.count.isMultiple(of: 2) else { return nil }
         var values: [Expression] = []

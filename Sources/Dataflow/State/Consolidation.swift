@@ -1,6 +1,7 @@
-/// Adds up Z-sets: each row appears once, with the sum of its weights. Rows whose weights cancel disappear.
+/// Nets out a list of changes. Each change is a row with a weight, which is negative for a retraction. Afterwards each
+/// row appears once, with the sum of its weights, and rows whose weights cancel disappear.
 package enum Consolidation {
-    /// Batches of at most ``Delta/rowsMax`` rows.
+    /// Returns the net changes, in batches of at most ``Delta/rowsMax`` rows.
     package static func consolidate(_ deltas: [Delta], types: [DataType]) -> [Delta] {
         let table = KeyTable(encoder: KeyEncoder(types: types, equality: .exact))
         var weights = ContiguousArray<Int64>()

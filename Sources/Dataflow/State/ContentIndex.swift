@@ -1,11 +1,12 @@
 internal import CXXHash
 internal import Glibc
 
-/// Finds the rows of a ``RowStore`` by their whole contents. It keeps only their hashes, and compares with the store.
+/// A hash index that finds the rows of a ``RowStore`` by their whole contents, so that a join can find the stored row
+/// that a retraction cancels. It keeps only the rows' hashes, and compares with the store.
 final class ContentIndex {
-    /// The different rows of a batch.
+    /// The result of a search, which groups the equal rows of a batch.
     struct Found {
-        /// For each row of the batch. Equal rows have the same.
+        /// The group of each row of the batch. Equal rows have the same group.
         var groups: [Int32] = []
         /// For each group, the number of the stored row; −1 for none.
         var stored: [Int32] = []
@@ -50,7 +51,7 @@ final class ContentIndex {
         batch.reserve(count)
         var groups: [Int32] = Array(repeating: 0, count: count)
         batch.findOrInsert(encode(columns, count: count), &groups)
-        // The highest bits may tell the vnode, so they say little on one worker.
+        // The hash's lowest bits are used. The highest bits may tell the vnode, so they vary little on one worker.
         let wanted: [UInt32] = (0..<batch.slotEnd).map { UInt32(truncatingIfNeeded: batch.hash(of: $0)) }
         var stored: [Int32] = Array(repeating: -1, count: wanted.count)
         var candidates: [Int32] = []
@@ -138,7 +139,7 @@ final class ContentIndex {
         if Int(row) < hashes.count { cache_prefetch(places + Int(hashes[Int(row)]) & mask) }
     }
 
-    /// A caller that has the hash spares a wait for memory.
+    /// Removes a row from the index. Passing its hash saves a wait for memory.
     func remove(_ row: Int32, hash: UInt32? = nil) {
         var gap: Int = Int(hash ?? hashes[Int(row)]) & mask
         while places[gap].row != row {

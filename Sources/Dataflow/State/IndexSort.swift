@@ -1,34 +1,35 @@
-/// Sorts the entries of a new index in short steps, and hands them to it in order.
+/// Sorts the entries of a new ``RowIndex`` in short steps, so that building an index does not hold up the worker, and
+/// hands them to the index in order.
 ///
-/// It is a radix sort of their prefixes, from the highest bits down. Entries with equal prefixes get the next bytes of
-/// their key, or the next key, in their place. So it compares only a few neighbours, and costs about as much as reading
-/// the rows.
+/// It is a radix sort of the entries' 64-bit prefixes, from the highest bits down. Entries with equal prefixes get the
+/// next bytes of their key, or the next key, as their new prefixes. So the sort compares only a few neighbours, and
+/// costs about as much as reading the rows.
 final class IndexSort {
     typealias Entry = RowIndex.Entry
 
-    /// Entries that are equal in all that was looked at. They are in the order of their slots.
+    /// A range of entries that are equal in everything compared so far. They are in the order of their slots.
     private struct Part {
         var range: Range<Int>
-        /// The key that the prefixes are of, and how many words of it come before them.
+        /// The sort key that the prefixes come from. `words` says how many words of that key come before them.
         var key: Int = 0
         var words: Int = 0
         /// The entries from here on do not have those prefixes yet.
         var loaded: Int = .max
-        /// The prefix that they all have in the index. nil while they still have it.
+        /// The prefix that all these entries have in the index. nil while it has not been replaced.
         var own: Int64?
         var isSorted: Bool = false
     }
 
     private var entries: [Entry]
     private var spare: [Entry] = []
-    /// The last one has the first entries.
+    /// A stack of the parts still to sort. The last part has the first entries.
     private var parts: [Part] = []
     /// Entries that no prefix tells apart. They are inserted one by one, after all others.
     private var rest: [Entry] = []
     /// How many entries the index has still to get.
     private(set) var remaining: Int
 
-    /// About so many entries are handled in a step, unless a part has more.
+    /// The approximate number of entries that one step handles, unless a part has more.
     private static let stepEntries: Int = 4_096
     /// Up to this many entries are sorted by comparison.
     private static let comparedMax: Int = 16
@@ -40,7 +41,7 @@ final class IndexSort {
         if hasPrefixes { parts = [Part(range: entries.indices)] } else { rest = entries }
     }
 
-    /// For how many entries it has memory.
+    /// The number of entries for which memory is allocated.
     var capacity: Int { entries.count + spare.count + rest.count }
 
     func advance(_ index: RowIndex) {

@@ -407,7 +407,7 @@ package final class EncodedKeys {
 }
 
 extension VNode {
-    /// The slice of each key.
+    /// Returns the vnode of each key, as a column.
     static func column(_ keys: EncodedKeys) -> Column {
         Column(type: .smallint, count: keys.count) { (out: UnsafeMutableBufferPointer<Int16>) in
             let shift: UInt64 = VNode.shift

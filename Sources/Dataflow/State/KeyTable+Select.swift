@@ -1,5 +1,8 @@
+// A fast filter for lists of slot or row numbers. It has no branch on the test's result and allocates once, which
+// matters in loops over whole tables.
+
 extension KeyTable {
-    /// Like `filter`, but with one allocation.
+    /// Returns the numbers that `isKept` accepts, in their order.
     @inline(__always)
     static func select(_ slots: some Collection<Int32>, _ isKept: (Int32) -> Bool) -> [Int32] {
         [Int32](unsafeUninitializedCapacity: slots.count) { kept, total in

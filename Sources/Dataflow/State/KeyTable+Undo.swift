@@ -1,4 +1,7 @@
-/// Tells the ways back to earlier barriers how keys were before they changed.
+// Feeds the undo logs of a `KeyTable`: before a key changes for the first time, each `KeyUndo` gets a copy of the key's
+// state. With such a log, a recovery can take the table back to a snapshot in memory, without reading the snapshot's
+// files.
+
 extension KeyTable {
     /// The number of keys that are sampled to estimate how many have changed.
     private static let samples = 64
@@ -31,7 +34,7 @@ extension KeyTable {
         let undos = undos
         for undo in undos { undo.slots += newSlots }
         newSlots.removeAll(keepingCapacity: true)
-        // A key that is as it was at an older barrier was so at the later ones, too.
+        // A key that is unchanged since an older undo log began is unchanged for all later logs, too.
         for (index, undo) in undos.enumerated() {
             let (entries, bit, all) = (entries, undo.bit, undoBits)
             let first = Self.select(slots) { slot in

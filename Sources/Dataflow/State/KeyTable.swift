@@ -29,8 +29,7 @@ package final class KeyTable {
     private var occupied = 0
     /// See ``growAhead(of:)``.
     private var next: NextHashTable?
-    /// The least number of entries, and the share: if fewer than one in so many entries is in use, the table shrinks
-    /// when it is rebuilt.
+    /// The least number of buckets. A rebuild shrinks the table if fewer than one in `sparseShare` buckets is in use.
     private static let (placesMin, sparseShare) = (128, 8)
 
     struct Entry: BitwiseCopyable {
@@ -38,9 +37,9 @@ package final class KeyTable {
         /// The number of ``changeMark`` at the last change; 0 if the snapshots of ``savedIn`` have the key as it is.
         var changed: UInt32
         var isLive: Bool
-        /// The bits of the ``undos`` that know how the key was.
+        /// The bits of the ``undos`` that have the key's former state.
         var undoBits: UInt8
-        /// The ``chain`` of snapshots that have the key, if only as it was.
+        /// The ``chain`` of snapshots that have the key, though perhaps in an older state.
         var savedIn: UInt16 = 0
     }
     private(set) var entries: UnsafeMutablePointer<Entry>
@@ -63,7 +62,7 @@ package final class KeyTable {
 
     /// The blocks of the wide numbers in keys. Some may belong to keys that are gone.
     private var wides: [WideKey: ColumnBuffer] = [:]
-    /// If there are so many more blocks than keys, unused ones are dropped.
+    /// Unused blocks are dropped once there are this many more blocks than the keys can need.
     private static let strayWidesMax = 64
 
     /// The number given to changes from now on.
@@ -79,9 +78,9 @@ package final class KeyTable {
     /// Slots of removed keys that a snapshot has. Their bytes stay until the next one has said that they are gone.
     private var gone: [Int32] = []
     private var goneBytes = 0
-    /// So many may wait in any case; else as many as there are keys.
+    /// The list `gone` may have this many slots, or as many as there are keys if that is more.
     private static let goneMin = 1 << 16
-    /// Other tables know keys by their slots. So only the owner of all of them may forget snapshots.
+    /// Whether other tables refer to keys by their slots. Then only the owner of all tables may forget snapshots.
     var isReferredTo = false
     /// The vnodes that have gone to other workers since the last snapshot.
     var leftVNodes: [Int] = []
@@ -90,13 +89,13 @@ package final class KeyTable {
     var parts = KeyParts()
     /// See ``StateTable/prepareMove(isLeaving:)``.
     var isLeaving: Bool = false
-    /// Snapshots that add to each other have the same number.
+    /// The number of the present chain of incremental snapshots, which add to each other.
     private var chain: UInt16 = 1
-    /// No snapshot has anything of the table.
+    /// Whether no snapshot has anything of the table.
     private(set) var isUnsaved = true
     /// Called with keys that the snapshot being written does not have yet and that are about to change.
     private var writeNow: ((UnsafeBufferPointer<Int32>) -> Void)?
-    /// The ways back to earlier barriers, the oldest first, and all their bits.
+    /// The undo logs, the oldest first. `undoBits` has the bits of all of them.
     var undos: [KeyUndo] = []
     var undoBits: UInt8 = 0
     /// Keys that the present batch has added. The undos learn of them at its end.
@@ -121,7 +120,7 @@ package final class KeyTable {
         pageMarks.grow(to: 1, with: 0)
     }
 
-    /// A table with the same keys in the same slots. It only reads the other one.
+    /// Copies another table, with the same keys in the same slots. `other` is not changed.
     init(copying other: KeyTable, into spare: SpareMemory?) {
         precondition(other.snapshotMark == 0 && other.undos.isEmpty, "the table is still in use")
         home = .state
@@ -199,7 +198,7 @@ package final class KeyTable {
 
     private func keep(_ added: [WideKey: ColumnBuffer]) {
         if wides.count > encoder.types.count * count + Self.strayWidesMax {
-            // Keys that have gone are still to be named.
+            // Removed keys count too while a snapshot has yet to list them.
             let slots = (0..<slotEnd).filter { isHeld($0) }
             wides = encoder.encode(slots.withUnsafeBufferPointer { decode($0) }, count: slots.count).wides
         }
@@ -259,7 +258,7 @@ package final class KeyTable {
         }
     }
 
-    /// For keys of a fixed length.
+    /// Searches for keys of a fixed length.
     @inline(__always)
     private func probe(
         _ keys: EncodedKeys, _ rows: Range<Int>, _ slots: UnsafeMutablePointer<Int32>, _ inserts: Bool,
@@ -299,7 +298,7 @@ package final class KeyTable {
         }
     }
 
-    /// For keys of different lengths.
+    /// Searches for keys of different lengths.
     private func probeText(
         _ keys: EncodedKeys, _ rows: Range<Int>, _ slots: UnsafeMutablePointer<Int32>, _ inserts: Bool
     ) {
@@ -460,7 +459,7 @@ package final class KeyTable {
 
     // MARK: snapshots
 
-    /// Some keys may count as written: whoever changes what is kept of a key without looking it up must note it.
+    /// Whether snapshots or undo logs track changes. If so, code that changes a key's state must report the key.
     @inline(__always)
     var isTracked: Bool { !isUnsaved || snapshotMark != 0 || undoBits != 0 }
 
@@ -504,7 +503,7 @@ package final class KeyTable {
         return entry.isLive && (entry.changed == 0 ? entry.savedIn != chain : entry.changed <= snapshotMark)
     }
 
-    /// The key's bytes are still needed.
+    /// Whether the key's bytes are still needed.
     private func isHeld(_ slot: Int32) -> Bool { entries[Int(slot)].isLive || entries[Int(slot)].savedIn == chain }
 
     /// Returns the slots among `slots` that are still to be written, each once. They count as written from now on.
@@ -517,7 +516,7 @@ package final class KeyTable {
         }
     }
 
-    /// What is kept of these keys is about to change; −1 stands for none.
+    /// Call this before the state of these keys changes. A slot of −1 is ignored.
     func willChange(_ slots: UnsafeBufferPointer<Int32>) {
         if undoBits != 0 { remember(slots) }
         guard let writeNow else { return }
@@ -525,7 +524,7 @@ package final class KeyTable {
         if !taken.isEmpty { taken.withUnsafeBufferPointer { writeNow($0) } }
     }
 
-    /// Everything that is kept is about to change.
+    /// Call this before the state of all keys changes.
     func willChangeAll() { if writeNow != nil { liveSlots().withUnsafeBufferPointer { willChange($0) } } }
 
     /// The snapshot has said that these keys are gone, so their slots can be used again.
@@ -537,15 +536,15 @@ package final class KeyTable {
         leftVNodes = Set(leftVNodes + vnodes).sorted()
     }
 
-    /// The snapshot has all that it is about.
+    /// Notes that the snapshot is completely written.
     func endSnapshot() { (snapshotMark, writeNow, isUnsaved) = (0, nil, false) }
 
-    /// No snapshot counts any more: the next one begins anew. It takes no longer the more keys there are.
+    /// Marks all keys as unsaved, so that the next snapshot is whole. The time does not grow with the number of keys.
     func forgetSnapshots() {
         precondition(snapshotMark == 0, "a snapshot is being written")
         guard !isUnsaved else { return }
         isUnsaved = true
-        // With another chain, nothing holds their bytes.
+        // The chain's number changes below, so the bytes of removed keys are no longer needed.
         freeSlots += gone
         arenaDead += goneBytes
         (gone, goneBytes) = ([], 0)
@@ -555,7 +554,7 @@ package final class KeyTable {
         for slot in 0..<Int(slotEnd) { entries[slot].savedIn = 0 }
     }
 
-    /// Snapshots have all keys as they are now.
+    /// Marks all keys as saved in their present state.
     func countAsSaved() {
         _ = beginSnapshot { _ in }
         for start in Swift.stride(from: 0, to: slotEnd, by: Delta.rowsMax) {
@@ -626,7 +625,7 @@ package final class KeyTable {
     /// The number of keys that fit before the table is rebuilt.
     var room: Int { (mask + 1) * (next == nil ? 5 : 6) / 8 }
 
-    /// Makes room for so many keys in one step.
+    /// Makes room for this number of keys in one step.
     func reserve(_ keys: Int) {
         var places = mask + 1
         while places * 5 / 8 < keys { places *= 2 }
@@ -647,7 +646,7 @@ package final class KeyTable {
         next = nil
     }
 
-    /// Twice as many if the table is full of keys, as many if it is full of removed entries, fewer if few are in use.
+    /// The number of buckets after a rebuild: doubled if keys fill the table, reduced if few are in use, else the same.
     private var fittingPlaces: Int {
         var places = count * 2 > mask + 1 ? (mask + 1) * 2 : mask + 1
         while places > Self.placesMin, count * Self.sparseShare < places { places /= 2 }

@@ -10,13 +10,13 @@ package final class MemoryBudget: Sendable {
         case queries
         /// Rows that clients have not taken yet.
         case answers
-        /// What is on its way into the log.
+        /// Data on its way into the log.
         case buffers
     }
 
     /// Bytes that views may keep.
     package let views: Int
-    /// Bytes that all others may hold together.
+    /// Bytes that queries, answers and buffers may hold together.
     package let others: Int
     /// The cache of columns, which gets the memory that views and all others leave free.
     package let columns: ColumnCache = ColumnCache()
@@ -24,13 +24,14 @@ package final class MemoryBudget: Sendable {
     private struct State {
         var held: [Kind: Int] = [:]
         var holders = 0
-        /// Bytes that were given back since it was last quiet.
+        /// The bytes that were given back since `whenQuiet` was last called.
         var freed = 0
     }
 
     private let state = Mutex(State())
     private let whenQuiet: @Sendable () -> Void
-    /// With less than this, the kernel's work for new pages would cost more than the memory is worth.
+    /// `whenQuiet` is not called for fewer freed bytes, because the kernel's work for new pages would cost more than
+    /// the memory is worth.
     private static let freedMin = 512 << 20
 
     /// Calls `whenQuiet` when much was given back and nobody holds anything any more.
@@ -42,10 +43,10 @@ package final class MemoryBudget: Sendable {
 
     package func held(_ kind: Kind) -> Int { state.withLock { $0.held[kind, default: 0] } }
 
-    /// Room for one query, answer or buffer; nothing is held yet.
+    /// Creates an empty reservation for one query, answer or buffer.
     package func share(_ kind: Kind) -> Share { Share(self, kind) }
 
-    /// Changes what one of the holders holds; false if that is more than it may.
+    /// Changes the size of one reservation. Returns false if the new size is more than the holder may have.
     private func change(_ kind: Kind, from before: Int, to bytes: Int) -> Bool {
         let (mayHold, isQuiet, total) = state.withLock { state in
             state.held[kind, default: 0] += bytes - before
@@ -69,7 +70,7 @@ package final class MemoryBudget: Sendable {
         }
     }
 
-    /// Bytes of the budget, given back with the last reference.
+    /// A reservation of bytes in the budget, which is released with its last reference.
     package final class Share: Sendable {
         private let budget: MemoryBudget
         private let state: Mutex<(kind: Kind, bytes: Int)>
@@ -83,7 +84,8 @@ package final class MemoryBudget: Sendable {
 
         package var bytes: Int { state.withLock { $0.bytes } }
 
-        /// False if that is more than it may have; it counts all the same until there is less.
+        /// Sets the reservation's size. Returns false if that is more than allowed. The bytes count all the same until
+        /// the size is reduced.
         @discardableResult
         package func set(_ bytes: Int) -> Bool {
             state.withLock { state in
@@ -92,13 +94,13 @@ package final class MemoryBudget: Sendable {
             }
         }
 
-        /// Why there is no room for what needs this much.
+        /// The message that explains why `what` cannot have this reservation.
         package func refusal(_ what: String) -> String { budget.refusal(what, bytes) }
 
-        /// The error of a query that needs what this one holds.
+        /// The error of a query that cannot have this reservation.
         package var queryError: QueryError { budget.queryError(bytes) }
 
-        /// What it holds is of another kind now.
+        /// Counts the reservation under another kind from now on.
         package func become(_ kind: Kind) {
             state.withLock { state in
                 budget.move(state.bytes, from: state.kind, to: kind)
@@ -107,7 +109,7 @@ package final class MemoryBudget: Sendable {
         }
     }
 
-    /// Why something that needs so many bytes has no room.
+    /// The message that explains why `what` cannot have this number of bytes.
     package func refusal(_ what: String, _ bytes: Int) -> String {
         let limit = "the \(others >> 20) MiB that this node's queries, answers and buffers may hold together"
         guard bytes <= others else { return "\(what) needs more than \(limit)" }
@@ -115,7 +117,7 @@ package final class MemoryBudget: Sendable {
         return "\(what) needs more memory than is left of \(limit)"
     }
 
-    /// The error of a query that needs so many bytes.
+    /// The error of a query that cannot have this number of bytes.
     package func queryError(_ bytes: Int) -> QueryError {
         QueryRunner.tooMuchMemory(bytes, limit: others)
             ?? QueryError(code: .outOfMemory, message: refusal("the query", bytes) + "; try again, or read fewer rows")

@@ -1,13 +1,14 @@
 internal import CMalloc
 internal import Glibc
 
-/// Measures the memory of the whole process, and gives free memory back to the kernel.
+/// Measures and limits the memory of the whole process, so that the kernel does not kill the node, and gives free
+/// memory back to the kernel.
 package enum ProcessMemory {
     /// The memory that a worker's heap keeps for its next batches.
     private static let reservedBytes = 48 << 20
 
-    /// Runs `body`. Its batches use the calling thread's heap, whose memory goes back to the kernel only through
-    /// ``giveBackFree()``.
+    /// Runs `body` with spare memory reserved in the calling thread's heap, so that its batches need no new pages from
+    /// the kernel. That memory goes back to the kernel only through ``giveBackFree()``.
     package static func reserving(_ body: () -> Void) {
         StateMemory.tune()
         let end = memory_reserve(reservedBytes)
@@ -18,7 +19,7 @@ package enum ProcessMemory {
     /// The memory of the process that is in RAM, from `/proc/self/statm`; 0 if that cannot be read.
     package static var residentBytes: Int { bytes(field: 1) }
 
-    /// The part of it that is pages of files.
+    /// The part of ``residentBytes`` that is pages of files.
     package static var fileBytes: Int { bytes(field: 2) }
 
     private static func bytes(field: Int) -> Int {
@@ -39,8 +40,8 @@ package enum ProcessMemory {
     package static func giveBackFree() { memory_give_back() }
 }
 
-/// The process's limit. Allocations beyond it lie in the *overflow file*, whose pages the kernel can write out and drop.
-/// See docs/decisions/0100-memory-limit.md.
+/// The process's limit of memory. Allocations beyond the limit are placed in a mapped file, the *overflow file*, whose
+/// pages the kernel can write out and drop. See docs/decisions/0100-memory-limit.md.
 extension ProcessMemory {
     /// From now on, the process keeps within `bytes`, and together with its children within four fifths of `machine`.
     package static func limit(to bytes: Int, machine: Int, overflow: Int, folder: String) throws(StateError) {
@@ -53,16 +54,16 @@ extension ProcessMemory {
         memory_limit(memory_limits(own: min(Int64(bytes), all), all: all, overflow: Int64(overflow)), descriptor)
     }
 
-    /// nil without a limit.
+    /// The process's limit in bytes, or nil if it has none.
     package static var bytesMax: Int? { memory_get_limits().own > 0 ? Int(memory_get_limits().own) : nil }
 
-    /// What the machine or the control group has.
+    /// The memory of the machine or of the control group. It is `Int.max` if no limit was set.
     package static var machineBytes: Int { bytesMax == nil ? .max : Int(memory_get_limits().all) / 4 * 5 }
 
     /// The memory that the kernel cannot take back.
     package static var ownBytes: Int { residentBytes - fileBytes }
 
-    /// What is left until the kernel kills a process.
+    /// The memory that is left before the kernel would kill a process.
     package static var bytesLeft: Int { machineBytes - ownBytes - childrenBytes }
 
     /// Whether more than half of the limit was used at the last measurement.

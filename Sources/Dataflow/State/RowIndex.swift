@@ -1,19 +1,21 @@
-/// The slots of a shard's rows in the order of some columns, of which it has a copy.
+/// An in-memory secondary index, with which queries read ranges or the first rows of an order. It covers one *shard*, a
+/// worker's share of a view or table. It lists the rows' numbers (*slots*) in the order of some columns, and has a copy
+/// of these columns.
 ///
-/// It consists of sorted chunks. Each entry begins with 64 bits that sort like its first column, so most comparisons
-/// touch no other memory. A new one first gets all rows, and then sorts them at once (``IndexSort``).
+/// The index consists of sorted chunks. Each entry begins with 64 bits that sort like its first column, so most
+/// comparisons touch no other memory. A new index first collects all rows, and then sorts them at once (``IndexSort``).
 package final class RowIndex {
-    /// Over the columns of the shard.
+    /// The index's order, in terms of the shard's columns.
     let keys: [SortKey]
     /// The index has the rows of the slots below this number. It is `.max` once the index has all rows.
     var slotEnd: Int32 = 0
-    /// Over the columns of ``values``.
+    /// The same order, in terms of the columns of ``values``.
     let order: [SortKey]
     let values: RowStore
-    /// Set for an index for `@@`. It then has all entries.
+    /// Set for a full-text index (`@@`), which then has all entries.
     let words: WordIndex?
     private var stage: Stage = .collecting
-    /// What has changed since the sort began. Removed entries keep their values until it ends.
+    /// The changes since the sort began. Removed entries keep their values until the sort ends.
     private var changes: [(entry: Entry, isAdded: Bool)] = []
     private var chunks: [[Entry]] = []
     /// The first entry of each chunk.
@@ -68,7 +70,7 @@ package final class RowIndex {
 
     var isComplete: Bool { if case .complete = stage { slotEnd == .max } else { false } }
 
-    /// How many rows are not in their places yet. nil before it has all.
+    /// How many rows are not sorted yet. nil until all rows are collected.
     var unsorted: Int? {
         switch stage {
         case .collecting: nil
@@ -77,7 +79,7 @@ package final class RowIndex {
         }
     }
 
-    /// Sorts some more of the rows. Call it once it has all, until it is complete.
+    /// Sorts some more of the rows. Once all rows are collected, call it until the index is complete.
     func sortOn() {
         if case .collecting = stage {
             var all: [Entry] = []
@@ -105,7 +107,7 @@ package final class RowIndex {
 
     // MARK: Changes
 
-    /// Adds those of the slots that it does not have. `columns` have the keys of their rows.
+    /// Adds the slots that the index does not have yet. `columns` have the keys of their rows.
     func add(_ slots: UnsafeBufferPointer<Int32>, keys columns: [Column]) {
         if let words { return words.add(slots, below: slotEnd, columns[0]) }
         guard let last: Int32 = slots.max() else { return }
@@ -209,8 +211,8 @@ package final class RowIndex {
         return (chunk, chunks[chunk].withUnsafeBufferPointer { count(in: $0) })
     }
 
-    /// Numbers that never sort against a key. Different values may have the same. Of texts and uuids, they are the eight
-    /// bytes that follow so many `words`.
+    /// Maps values to numbers whose order never contradicts the sort key. Different values may get the same number. For
+    /// texts and uuids, the number is the eight bytes after the first `words` words.
     func prefixes(of column: Column, key: Int = 0, after words: Int = 0) -> [Int64] {
         func map<Value: FixedWidthValue>(_ prefix: (Value) -> Int64) -> [Int64] {
             column.withValues(as: Value.self) { values in
@@ -269,9 +271,10 @@ package final class RowIndex {
 
     // MARK: Reading
 
-    /// The first `count` slots between two ends, or the last ones, and whether these are all.
+    /// Returns the first `count` slots between two ends, or the last if `isReversed`, and whether these are all.
     ///
-    /// Behind them come all that equal the last one in the first `tied` keys. nil if that makes more than `most`.
+    /// All slots that equal the last of them in the first `tied` keys follow. Returns nil if that makes more than
+    /// `most`.
     func slots(
         from start: End, to end: End, isReversed: Bool, count: Int, tied: Int, most: Int
     ) -> (slots: [Int32], isAll: Bool)? {
@@ -376,7 +379,7 @@ package final class RowIndexes {
     package var isEmpty: Bool { all.isEmpty }
     package var byteCount: Int { all.reduce(0) { $0 + $1.byteCount } }
 
-    /// A new one has no rows yet.
+    /// Returns the index with this order, and creates an empty index if there is none.
     func index(_ keys: [SortKey], types: [DataType]) -> RowIndex {
         if let known: RowIndex = all.first(where: { $0.keys == keys }) { return known }
         all.append(RowIndex(keys: keys, types: types))
@@ -394,7 +397,7 @@ package final class RowIndexes {
 
     func keep(where isKept: ([SortKey]) -> Bool) { all.removeAll { !isKept($0.keys) } }
 
-    /// `column` gives a column of the slots' rows.
+    /// Adds rows to all indexes. `column` gives a column of the slots' rows.
     func add(_ slots: UnsafeBufferPointer<Int32>, _ column: (Int) -> Column) {
         for index in all { index.add(slots, keys: index.keys.map { column($0.column) }) }
     }

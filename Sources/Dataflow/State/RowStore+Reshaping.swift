@@ -1,8 +1,11 @@
-/// Gives the rows of a store other columns, without a copy of those that stay.
+// Changes the columns of a `RowStore` without copying the columns that stay. So a table's new version can take over the
+// stored rows when columns are added, dropped or reordered.
+
 extension RowStore {
-    /// Hands the memory of all columns to new stores, in which the rows keep their numbers. This store is empty afterwards.
+    /// Hands the memory of all columns to new stores, in which the rows keep their numbers. This store is empty
+    /// afterwards.
     ///
-    /// - Returns: the store with the new columns, and one with those that are left over, if there are any. That one is only read.
+    /// - Returns: the store with the new columns, and a read-only store with the dropped columns, if there are any.
     func reshaped(_ origins: ColumnOrigins) -> (rows: RowStore, unused: RowStore?) {
         let kept: [Storage] = origins.values.map { value in
             switch value {
@@ -22,7 +25,7 @@ extension RowStore {
 
     private func store(of own: [Storage]) -> RowStore {
         let store = RowStore(types: own.map(\.type))
-        // This one frees the blocks of the empty columns.
+        // A temporary store takes the new store's empty columns, and frees their blocks.
         RowStore(types: []).columns = exchange(&store.columns, with: own)
         store.capacity = capacity
         store.count = count

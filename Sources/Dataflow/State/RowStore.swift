@@ -1,7 +1,8 @@
 internal import CXXHash
 import Glibc
 
-/// Rows by number, kept column by column in growing raw buffers. Numbers of removed rows are reused.
+/// The in-memory storage for the rows that operators keep. Each row has a number, which is reused after its removal,
+/// and the values lie column by column in growing raw buffers.
 ///
 /// A column begins narrow, and is widened when a value does not fit: see docs/decisions/0074-narrow-columns.md.
 package final class RowStore {
@@ -13,7 +14,7 @@ package final class RowStore {
     var capacity = 0
     var columns: [Storage]
     var free: [Int32] = []
-    /// What a removal must look at: the columns with a heap, and whether any column ever had a wide number.
+    /// The columns with a heap. A removal must look at these, and at wide numbers if `hasWides` was ever set.
     private let heapColumns: [Int]
     var hasWides = false
     /// See ``StateTable/prepareMove(isLeaving:)``.
@@ -30,7 +31,7 @@ package final class RowStore {
         var heapCapacity = 0
         var heapUsed = 0
         var heapDead = 0
-        /// No value without a code was ever longer.
+        /// The length of the longest value so far that has no code.
         var longest: Int = 0
         /// The column's dictionary. It is used from the first row on, until a text gets no code.
         var codes: TextCodes?
@@ -39,7 +40,7 @@ package final class RowStore {
         /// For each length, where the heap has a gap of just that size; −1 for none. A gap begins with the place of the
         /// next one. So rows that are replaced by similar ones do not let the heap grow. A small heap has no such list.
         var gaps: UnsafeMutablePointer<Int>?
-        /// Until then, `valid` is neither written nor read.
+        /// Whether a NULL was ever stored. Until then, `valid` is neither written nor read.
         var mayHaveNulls = false
         /// The rows with a wide number, each of which has its own block.
         var wides: Set<Int32> = []
@@ -227,7 +228,7 @@ package final class RowStore {
         for position in 0..<rows.count { words[Int(numbers[position])] = word(Int(rows[position])) }
     }
 
-    /// If a value does not fit, it gives all rows of the column their full size, and returns false.
+    /// Stores numerics in their short form. If one does not fit, it widens the whole column and returns false.
     private func storeShort(
         _ index: Int, _ column: Column, _ rows: UnsafeBufferPointer<Int32>, _ numbers: UnsafeMutablePointer<Int32>
     ) -> Bool {
@@ -246,7 +247,7 @@ package final class RowStore {
         return fits
     }
 
-    /// If a text gets no code, it gives all rows of the column their places, and returns false.
+    /// Stores texts as dictionary codes. If a text gets no code, it widens the whole column and returns false.
     private func storeCodes(
         _ index: Int, _ column: Column, _ rows: UnsafeBufferPointer<Int32>, _ numbers: UnsafeMutablePointer<Int32>
     ) -> Bool {
@@ -373,7 +374,7 @@ package final class RowStore {
         }
     }
 
-    /// This value will be read soon.
+    /// Hints to the CPU's cache that this value will be read soon.
     @inline(__always)
     func prefetch(column index: Int, row number: Int32) {
         cache_prefetch(columns[index].values + Int(number) &* columns[index].stride)
@@ -484,8 +485,8 @@ package final class RowStore {
         }
     }
 
-    /// Those of some neighbouring rows whose values may lie between two values, given as columns of one row. It looks at
-    /// the values where they lie. nil if it cannot do that for this type.
+    /// Finds the rows in a range whose values may lie between two values, given as columns of one row. It reads the
+    /// values in place. Returns nil if it cannot do that for this type.
     func rows(_ range: Range<Int32>, column index: Int, from low: Column?, through high: Column?) -> [Int32]? {
         let (values, valid) = (columns[index].values, columns[index].mayHaveNulls ? columns[index].valid : nil)
         func ends<Value: FixedWidthValue>(_ number: (Value) -> Int64) -> (low: Int64, high: Int64) {
@@ -514,7 +515,7 @@ package final class RowStore {
             else { return nil }
             let (least, most): (Int64, Int64) = ends { (value: Decimal) in Int64(value.mantissa) }
             let (width, own): (UInt64, Int64) = (UInt64(bitPattern: most &- least), Int64(scale))
-            // The bits of a ShortDecimal. One with another scale may be anywhere.
+            // These are the bits of a ShortDecimal. A value with another scale cannot be ruled out.
             return selectWords(range, index, valid) { (bits: Int64) in
                 (UInt64(bitPattern: bits >> 6 &- least) <= width ? 1 : 0) | (bits & 0x3F != own ? 1 : 0)
             }
@@ -564,7 +565,7 @@ package final class RowStore {
         types[index].storage == .bytes ? numbers.reduce(0) { $0 + columns[index].place($1).length } : 0
     }
 
-    /// About the most of these that a row has.
+    /// An estimate of the greatest ``textBytes(of:)`` of any row.
     var longestText: Int { heapColumns.reduce(0) { $0 + columns[$1].longest } }
 
     package func isNull(column index: Int, row number: Int32) -> Bool { columns[index].isNull(number) }

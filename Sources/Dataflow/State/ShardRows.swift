@@ -1,18 +1,20 @@
-/// The rows of one relation on one worker, as queries read them: at the end of any epoch that was not forgotten.
+/// The interface through which queries read a *shard*, one worker's share of the rows of a view or table. A shard can
+/// be read as of the end of any recent epoch that was not forgotten. Its rows have numbers, called *slots*, so that a
+/// long scan can proceed range by range.
 package protocol ShardRows: AnyObject {
     var types: [DataType] { get }
     /// Columns that identify a row, if known.
     var key: [Int] { get }
     /// Whether ``rows(asOf:key:)`` can find rows.
     var findsByKey: Bool { get }
-    /// Changes when rows have moved to other slots.
+    /// A number that changes when rows have moved to other slots.
     var layout: Int { get }
     /// One past the last slot that has or had a row.
     var slotEnd: Int32 { get }
-    /// About the size of all rows.
+    /// The approximate size of all rows.
     var rowBytes: Int { get }
     var indexes: RowIndexes { get }
-    /// Set once the rows have gone to disk. Then it has their indexes.
+    /// Set once the rows have moved to disk. This object then also has their indexes.
     var cold: ColdRows? { get }
 
     /// The rows of some slots. Columns that are not `needed` may lack values, and rows that `prefilter` refuses may be left out.
@@ -21,7 +23,8 @@ package protocol ShardRows: AnyObject {
     /// The rows that have one of these keys, and maybe others. No key may come twice.
     func rows(asOf epoch: Int64, key values: [Column]) -> [Delta]
 
-    /// The rows of slots that an index has named, and rows that it may no longer know, because they have changed since.
+    /// Returns the rows of slots that an index has named. `others` are rows that have changed since the epoch, so that
+    /// the index may no longer list them.
     func rows(asOf epoch: Int64, indexed slots: [Int32], needed: Set<Int>?) -> (found: [Delta], others: [Delta])
 
     /// The slots in a range that belong into an index now, and some columns of their rows.
@@ -34,12 +37,13 @@ package protocol ShardRows: AnyObject {
 extension ShardRows {
     package var isCold: Bool { cold != nil }
 
-    /// How many slots the index with this order has still to put in their places.
+    /// How many slots the index with this order has still to sort.
     package func slotsMissing(in keys: [SortKey]) -> Int {
         indexes.index(keys, types: types).unsorted ?? Int(slotEnd)
     }
 
-    /// The index with this order, if it is complete. If not, it gets or sorts more rows, which takes a few milliseconds.
+    /// Returns the index with this order, if it is complete. If not, the call collects or sorts more rows, which takes
+    /// a few milliseconds.
     package func index(_ keys: [SortKey]) -> RowIndex? {
         let index: RowIndex = indexes.index(keys, types: types)
         if index.slotEnd < .max {

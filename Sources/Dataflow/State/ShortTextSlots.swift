@@ -1,16 +1,17 @@
-/// Remembers which slots of a ``KeyTable`` a few short texts have, for as long as no key is removed. A text of up to 15
-/// bytes is two words, so it is found without being encoded or compared byte by byte.
+/// A cache that speeds up grouping by a text with few short values, such as a country code. It remembers the slots that
+/// such texts have in a ``KeyTable``, and is valid for as long as no key is removed. A text of up to 15 bytes fits into
+/// two words, so it is found without being encoded or compared byte by byte.
 final class ShortTextSlots {
     private struct Entry: BitwiseCopyable {
         var low: UInt64 = 0
-        /// Its highest byte is one more than the length. So only an empty entry has 0.
+        /// The highest byte of this word is the text's length plus one, so only an empty entry has 0.
         var high: UInt64 = 0
         var slot: Int32 = -1
     }
 
     private let entries: UnsafeMutablePointer<Entry>
     private var count: Int = 0
-    /// How many batches in a row had mostly texts that it did not know.
+    /// How many batches in a row had mostly texts that were not cached.
     private var failures: Int = 0
 
     private static var bits: Int { 13 }
@@ -26,7 +27,7 @@ final class ShortTextSlots {
     /// False once the texts have turned out to be too many or too long.
     var isUseful: Bool { failures < 4 }
 
-    /// Writes the slot of each row of a text column. `find` does so for the rows that it does not know.
+    /// Writes the slot of each row of a text column. `find` is called for the rows whose texts are not cached.
     func slots(
         of column: Column, into slots: UnsafeMutablePointer<Int32>,
         _ find: (Column, UnsafeMutablePointer<Int32>) -> Void

@@ -18,7 +18,7 @@ package final class SpareMemory: Sendable {
     private let blocks: Mutex<[Block]>
     private static let stepBytes = 1 << 20
 
-    /// Small blocks are left out, and so are those that would go to disk.
+    /// Allocates blocks of these sizes. Small blocks are left out, and so are blocks that would go to disk.
     package init(_ sizes: [Size]) {
         var blocks: [Block] = []
         for size in sizes where size.bytes >= StateMemory.mappedBytesMin && StateDisk.shared.fitsInMemory(size.bytes) {
@@ -31,7 +31,7 @@ package final class SpareMemory: Sendable {
 
     package var count: Int { blocks.withLock { $0.count } }
 
-    /// Gets some more pages; false once all are there.
+    /// Touches some more pages, so that the kernel provides them. Returns false once all pages are there.
     package func advance() -> Bool {
         blocks.withLock { blocks in
             guard let index = blocks.firstIndex(where: { $0.ready < $0.size.used }) else { return false }

@@ -1,6 +1,7 @@
 internal import CMalloc
 
-/// One element for each slot of a table, in ``StateMemory``. It grows without a copy, and may lie on disk.
+/// A growable array for an operator's state, usually with one element for each key. Unlike `Array`, it lives in
+/// ``StateMemory``, so a large array grows without a copy, and may lie on disk.
 ///
 /// Elements move as bytes, so they must hold no weak reference.
 struct StateArray<Element>: ~Copyable {

@@ -2,14 +2,16 @@ internal import CMalloc
 internal import Glibc
 internal import Synchronization
 
-/// The large blocks of ``StateMemory`` that do not fit into its budget: mappings of files without names.
+/// Provides blocks of operator state as memory-mapped temporary files, once the large blocks of ``StateMemory`` exceed
+/// their budget. So state can outgrow memory without any change to the operators.
 ///
-/// Operators use them like any other memory. ``giveBack()`` takes their pages out of the process, and the kernel writes
-/// them to the disk when it needs the room. Nothing here outlives the process; that is what snapshots are for.
+/// Operators use these blocks like any other memory. ``giveBack()`` takes their pages out of the process, and the
+/// kernel writes them to the disk when it needs the room. Nothing here outlives the process; that is what snapshots are
+/// for.
 package final class StateDisk: Sendable {
     /// The disk for the state of operators and views.
     package static let shared = StateDisk()
-    /// For what waits and is seldom read: dead letters, and changes that sinks have not written.
+    /// The disk for rows that wait and are seldom read: dead letters, and changes that sinks have not written.
     package static let backlog: StateDisk = StateDisk()
 
     package struct Limits: Sendable {
@@ -109,7 +111,7 @@ package final class StateDisk: Sendable {
         guard let file = state.withLock({ $0.files[address] }), let descriptor: Int32 = file.descriptor,
             reserve(file.bytes..<bytes, of: descriptor)
         else { return nil }
-        // Its address may be another's soon, whose pages must not be given back.
+        // Another mapping may soon get the old address, and its pages must not be given back.
         state.withLock { $0.files[address] = nil }
         let grown = memory_remap(block, file.bytes, bytes)
         precondition(grown != MAP_FAILED, "no addresses for \(bytes) bytes")
@@ -128,7 +130,7 @@ package final class StateDisk: Sendable {
         return true
     }
 
-    /// Takes the room now. A page that finds none later would end the process.
+    /// Allocates the disk space now, because a page that finds no space later would end the process.
     private func reserve(_ range: Range<Int>, of descriptor: Int32) -> Bool {
         let cold: Int = self === Self.shared ? ColdDisk.shared?.counters.bytes ?? 0 : 0
         return state.withLock { state in

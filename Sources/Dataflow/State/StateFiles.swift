@@ -14,7 +14,8 @@ enum StateFiles {
         return false
     }
 
-    /// The last close of a file without a name frees its blocks. No epoch should wait for that.
+    /// Closes a file in the background. The last close of a file without a name frees its blocks, and no epoch should
+    /// wait for that.
     static func close(_ descriptor: Int32) {
         closes.add {
             Glibc.close(descriptor)
@@ -39,10 +40,10 @@ enum StateFiles {
 
         deinit { munmap(base, size) }
 
-        /// The bytes begin with a page.
+        /// Hints that these bytes will be read soon. The range must begin at a page boundary.
         func prefetch(_ bytes: Range<Int>) { madvise(base + bytes.lowerBound, bytes.count, MADV_WILLNEED) }
 
-        /// The pages leave the process again.
+        /// Copies bytes out of the file, and then drops the mapping's pages from the process.
         func read(at offset: Int, into target: UnsafeMutableRawBufferPointer) {
             target.copyMemory(from: UnsafeRawBufferPointer(start: base + offset, count: target.count))
             madvise(base, size, MADV_DONTNEED)

@@ -1,11 +1,11 @@
 internal import CMalloc
 import Glibc
 
-/// The memory of keyed state: blocks that grow over a long time.
+/// The allocator for the state of operators and views, whose blocks grow over a long time.
 ///
 /// A large block is a separate mapping, so that growing it moves page tables instead of bytes. It uses huge pages if
-/// the kernel has them. Batches use smaller blocks, which the allocator keeps for the next ones. Large blocks that
-/// exceed the budget of a ``StateDisk`` are mappings of files.
+/// the kernel has them. Batches use smaller blocks, which the system's allocator keeps for the next batches. Large
+/// blocks that exceed the budget of a ``StateDisk`` are mappings of files.
 enum StateMemory {
     /// Blocks of at least this size are separate mappings.
     static let mappedBytesMin = 4 << 20
@@ -64,7 +64,7 @@ enum StateMemory {
         if isOnDisk, let mapped, let grown = disk.grow(mapped, to: pages(bytes)) { return grown }
         let own = isOnDisk || memory_is_overflow(mapped) ? nil : mapped
         let more = pages(bytes) - (own == nil ? 0 : pages(oldBytes))
-        // A block that doubles fills slowly.
+        // Only half of the growth is charged, because a block that doubles fills slowly.
         let isAdmitted: Bool = memory_charge(own == nil ? more : more / 2)
         if !isHot, !isAdmitted || !disk.fitsInMemory(more),
             let file = disk.map(pages(bytes), beginningWith: UnsafeRawBufferPointer(start: block, count: oldBytes))

@@ -1,17 +1,17 @@
-/// One side of a join that keeps no rows, because it finds them in a table by that table's key.
+/// Lets a join find the rows of one side in a table, by that table's primary key, instead of storing a second copy.
 ///
 /// The table's changes reach the join while the table flushes. So at any other time, the rows of its last flush are
-/// exactly those that the join has seen.
+/// exactly the rows that the join has seen.
 ///
 /// Snapshots leave such a side out. So later releases may add cases, but must not take any away.
 struct TableLookup {
     let port: Int
-    /// The upsert operator's.
+    /// The node of the table's upsert operator.
     let node: Worker.Node
-    /// The table's column for each of the side's, and where the key is among the side's.
+    /// The table's column for each column of the side. `key` has the positions of the key among the side's columns.
     let columns: [Int]
     let key: [Int]
-    /// While the join builds a slice.
+    /// Set while the join builds only a slice of its state.
     let prefilter: SlicePrefilter?
 
     /// Passes on the pairs of these keys and the table's rows, if there are any.
@@ -53,7 +53,7 @@ struct TableLookup {
         }
     }
 
-    /// The side's rows for these keys, of a table on disk.
+    /// Reads the side's rows for these keys from a table on disk.
     private func read(_ keys: EncodedKeys) -> UpsertOperator {
         let table: UpsertOperator = UpsertOperator(key: key, types: columns.map { node.spec.types[$0] })
         guard let store: ColdStore = (node.operation as? ColdOperator)?.stores[0] else { return table }
@@ -91,7 +91,8 @@ extension Worker {
         }
         guard case .join(let join) = node.spec.kind, join.constant == nil, join.range == nil, join.nullSafe.isEmpty
         else { return }
-        // A side whose rows expire needs its own. So does one whose rows count their partners, unless the other side has the counts.
+        // A side whose rows expire must store its own rows. So must a side whose rows count their partners, unless the
+        // other side has the counts.
         let leftKeepsCounts: Bool =
             join.kind.tracksLeft && !(looksUpCountedRows && join.onlyCountsRows(of: node.inputs[1]))
         var found: TableLookup?
@@ -104,7 +105,8 @@ extension Worker {
         node.operation.lookup = found
     }
 
-    /// A dataflow beside the main one cannot tell whether such an input is a table. Both must choose the same side.
+    /// Whether the input stands in for an operator of another dataflow. A backfill's dataflow cannot tell whether such
+    /// an input is a table, and it must choose the same side as the main dataflow.
     private func isStandIn(behind id: OperatorID) -> Bool {
         switch nodes[id]?.spec.kind {
         case .scan, nil: true

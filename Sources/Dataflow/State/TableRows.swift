@@ -10,7 +10,7 @@ package final class TableRows: ShardRows {
     package var findsByKey: Bool { true }
     package var layout: Int { 64 * moves + (cold?.slotBits ?? 0) }
     private var moves: Int = 0
-    /// Takes the place of all that follows, once the operator's rows have gone to disk.
+    /// Replaces the in-memory fields below, once the operator's rows have moved to disk.
     package private(set) var cold: ColdRows?
     /// Tells the epoch of the changes that are about to be noted.
     package var epochOfChange: () -> Int64 = { .min }
@@ -23,7 +23,7 @@ package final class TableRows: ShardRows {
     /// See ``reading(with:_:)``.
     private var appended: RowStore?
 
-    /// While it lives, replaced rows stay in the store.
+    /// While such an object lives, replaced rows stay in the store.
     final class Hold {}
 
     /// A row is seen from the end of epoch `first` until before the end of epoch `end`.
@@ -57,7 +57,7 @@ package final class TableRows: ShardRows {
 
     // MARK: Changes
 
-    /// Goes on with the operator that replaces the present one. Its rows count as if they had always been there.
+    /// Switches to the operator that replaces the present operator. Its rows count as if they had always been there.
     func follow(_ next: UpsertOperator) {
         (upsert.reader, next.reader, upsert) = (nil, self, next)
         visibilities = StateArray()
@@ -100,12 +100,13 @@ package final class TableRows: ShardRows {
         cold = other.cold.map { ColdRows(next.stores[0], after: $0, origins) } ?? cold
     }
 
-    /// Some rows are about to get other numbers in an epoch that has ended, so a scan that is under way must begin again.
+    /// Makes running scans begin again, because some rows are about to get other numbers in an epoch that has ended.
     func willRenumber() { moves += 1 }
 
     func willChangeCold() { cold?.willChange(in: epochOfChange()) }
 
-    /// The operator has flushed. The `removed` rows are now this object's to remove from the store.
+    /// Records the changes that the operator has flushed. This object must later remove the `removed` rows from the
+    /// store.
     func note(added: [Int32], removed: [Int32], hashes: [UInt64]) {
         let epoch: Int64 = epochOfChange()
         stamp(added, epoch: epoch)
@@ -139,8 +140,8 @@ package final class TableRows: ShardRows {
         return hold
     }
 
-    /// No epoch before this one will be read again. It stops between two epochs once it has freed `rowsMax` rows, and
-    /// returns whether it has left any.
+    /// Frees the rows that only epochs before `epoch` can see. It stops between two epochs once it has freed `rowsMax`
+    /// rows, and returns whether any are left.
     @discardableResult
     package func forget(before epoch: Int64, rowsMax: Int = .max) -> Bool {
         cold?.forget(before: epoch)
@@ -164,8 +165,8 @@ package final class TableRows: ShardRows {
         return history.first.map { $0.epoch <= epoch } == true
     }
 
-    /// The worker has stopped for good, and the next one may take over its operators. If the rows `stay` readable here,
-    /// that one gets a copy. Otherwise they must not be read again.
+    /// Call this when the worker has stopped for good, so that the next worker may take over its operators. If the rows
+    /// `stay` readable here, the next worker gets a copy. Otherwise they must not be read again.
     package func leave(stay: Bool) {
         upsert.isLent = stay
         guard !stay else { return }
@@ -179,7 +180,7 @@ package final class TableRows: ShardRows {
 
     package var rowBytes: Int { cold?.rowBytes ?? upsert.rows.byteCount }
 
-    /// What it takes besides the operator and the indexes.
+    /// The memory in use, without the operator and the indexes.
     package var byteCount: Int {
         if let cold { return cold.byteCount }
         return history.reduce(visibilities.byteCount) {

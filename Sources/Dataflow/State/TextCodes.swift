@@ -1,9 +1,12 @@
 internal import CXXHash
 import Glibc
 
+// Two compact forms in which a `RowStore` refers to its texts: a location in the column's heap, and a dictionary code
+// of one byte for columns with few distinct values.
+
 /// Where a ``RowStore``'s heap has a text value.
 struct TextLocation: BitwiseCopyable {
-    // Three halves instead of two words.
+    // Three 32-bit fields take 12 bytes, where two words would take 16.
     private var low, high, size: UInt32
 
     init(offset: Int, length: Int) {
@@ -28,7 +31,7 @@ struct TextCodes: BitwiseCopyable {
     private static var countMax: Int { 256 }
     private static var lengthMax: Int { 128 }
     private static var tableCount: Int { 2 * countMax }
-    /// All texts together have at most so many bytes.
+    /// The most bytes that all coded texts take together.
     static var heapBytesMax: Int { countMax * lengthMax }
     static var byteCount: Int { countMax * MemoryLayout<TextLocation>.stride + 2 * tableCount }
 
@@ -43,7 +46,8 @@ struct TextCodes: BitwiseCopyable {
         table.deallocate()
     }
 
-    /// A new text is appended to the heap, which must have room. nil if it is too long, or one too many.
+    /// Returns the code of a text. A new text is appended to the heap, which must have room. Returns nil if the text is
+    /// too long, or if no code is left.
     @inline(__always)
     mutating func code(
         of text: UnsafePointer<UInt8>, _ length: Int, _ heap: UnsafeMutablePointer<UInt8>, used: inout Int

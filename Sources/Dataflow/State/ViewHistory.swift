@@ -1,6 +1,7 @@
-/// The recent changes of a ``ViewTable``, the oldest first.
+/// Keeps the recent changes of a ``ViewTable``, the oldest first, so that queries can read the view as of an earlier
+/// epoch.
 ///
-/// Most changes are forgotten unread. So a few rows stay encoded until somebody reads them. That allocates nothing, and
+/// Most changes are forgotten unread. So a few rows stay encoded until a query reads them. That allocates nothing, and
 /// leaves their buffers to the next operator.
 struct ViewHistory {
     /// Rows that came together, and their slots. The rows of a slot minus its later changes are the rows it had.
@@ -66,7 +67,7 @@ struct ViewHistory {
         }
     }
 
-    /// Without an epoch, it returns all changes.
+    /// Returns the changes after an epoch, or all changes if the epoch is nil.
     mutating func changes(after epoch: Int64?) -> [Change] {
         if rows.contains(where: { row in epoch.map { row.epoch > $0 } ?? true }) { decode() }
         guard let epoch else { return changes }

@@ -1,9 +1,10 @@
 internal import CXXHash
 
-/// The rows of one view on one worker: a Z-set that can be read as of recent epochs.
+/// Stores one worker's rows of a materialized view, each with its number of copies (its weight), and lets queries read
+/// them as of recent epochs.
 ///
 /// The table holds the newest rows. To read an older epoch, later changes are subtracted, so changes are kept until
-/// ``forget(before:)`` says that nobody will ask for that epoch.
+/// ``forget(before:)`` says that no query will ask for that epoch.
 package final class ViewTable: ShardRows {
     package let types: [DataType]
     /// Columns that identify a row, if known.
@@ -20,7 +21,7 @@ package final class ViewTable: ShardRows {
     private let encoded = EncodedKeys()
     private var history: ViewHistory
     private var rowTotal: Int64 = 0
-    /// How many rows in memory were taken back more often than they came.
+    /// How many rows in memory have a negative weight.
     package private(set) var negativeCount: Int = 0
     package let indexes: RowIndexes = RowIndexes()
     /// Takes the place of the rows and their history, once they have gone to disk.
@@ -160,7 +161,7 @@ package final class ViewTable: ShardRows {
     /// Passes on the consolidated rows at the end of an epoch, a few megabytes at a time.
     package func forEachPart(asOf epoch: Int64, needed: Set<Int>? = nil, _ body: (Delta) -> Void) {
         if let cold { return cold.version(asOf: epoch).forEachList(on: cold.store.disk) { body($1) } }
-        // Each part costs a look at all later changes.
+        // The number of parts is limited, because each part costs a pass over all later changes.
         let parts: Int = min(1 + usedByteCount / Self.partBytes, Self.partsMax)
         let (end, step): (Int, Int) = (Int(slotEnd), Int(slotEnd) / parts + 1)
         for start in stride(from: 0, to: end, by: step) {
@@ -170,9 +171,9 @@ package final class ViewTable: ShardRows {
 
     private static let (partBytes, partsMax): (Int, Int) = (2 << 20, 256)
 
-    /// Changes when rows have moved to other slots. Whoever reads by ranges must then start again.
+    /// A number that changes when rows have moved to other slots. A scan by ranges must then start again.
     package var layout: Int { 64 * restores + (cold?.slotBits ?? 0) }
-    /// How often it has lost its history.
+    /// How often ``restore(to:)`` has discarded the history.
     package private(set) var restores: Int = 0
 
     /// One past the last slot that has or had a row. A reader can go through all slots in ranges, and the table may
@@ -277,9 +278,9 @@ package final class ViewTable: ShardRows {
         for delta in kept { adopt(delta) }
     }
 
-    /// The newest rows, for snapshots. It takes them back as those of a finished epoch.
+    /// Returns the newest rows as a table for snapshots. Restored rows count as those of a finished epoch.
     ///
-    /// - Parameter epoch: for a move. The rows that it loses or gets are changes of this epoch.
+    /// - Parameter epoch: set for a move of vnodes. The rows that the table loses or gains are changes of this epoch.
     package func stateTable(name: String, place: StatePlacement, epoch: Int64? = nil) -> StateTable {
         if let cold {
             var table: StateTable = StateTable(cold.store, key: order, types: types)

@@ -1,5 +1,9 @@
 internal import CXXHash
 
+// Encodes `numeric` values for `KeyEncoder`, which needs a fixed width for them. A *narrow* number fits into 17 bytes.
+// A *wide* number has too many digits, so the key has a hash of the number, and the digits are kept in a separate
+// block.
+
 /// The 17 bytes of a numeric in a key. A narrow number has its mantissa and its scale.
 ///
 /// For other forms the last byte is 254 if the first four bytes say everything (the scale of a zero, or the mark of NaN
@@ -21,7 +25,7 @@ package struct WideKey: Hashable, Sendable {
 }
 
 extension EncodedKeys {
-    /// A numeric that is not narrow.
+    /// Packs a numeric that is not narrow, and keeps the block of a wide number.
     @inline(never)
     func pack(_ value: Decimal) -> PackedDecimal {
         guard value.isWide else {

@@ -8,9 +8,9 @@ final class WordIndex {
     }
 
     private let language: SearchLanguage?
-    /// The empty word has the rows whose words cannot be read.
+    /// The entries for each word. Rows whose words cannot be read are listed under the empty word.
     private var lists: [[UInt8]: [Entry]] = [:]
-    /// Odd while the slot has a row.
+    /// A counter for each slot, which is odd while the slot has a row.
     private var stamps: [UInt32] = []
     private var entryCount: Int = 0
     /// Rows that were removed since the last sweep.
@@ -51,7 +51,7 @@ final class WordIndex {
 
     private func isLive(_ entry: Entry) -> Bool { stamps[Int(entry.slot)] == entry.stamp }
 
-    /// nil if any row may match, or more than `most`.
+    /// Returns the slots whose rows may match. Returns nil if any row may match, or more than `most`.
     func slots(for query: SearchQuery, most: Int) -> [Int32]? {
         var stack: [[[Entry]]?] = []
         func size(_ found: [[Entry]]?) -> Int { found?.reduce(0) { $0 + $1.count } ?? .max }

@@ -1,12 +1,13 @@
-/// A message from one worker to another on behalf of an exchange. Messages must be delivered in the order in which they
-/// were sent.
+/// A message between workers. An *exchange* is the operator that sends each row to the worker that owns its key, and a
+/// *barrier* says that a worker has sent all rows of one stage of the epoch (see ``Schedule``). Messages must be
+/// delivered in the order in which they were sent.
 package enum ExchangeMessage: Sendable {
     /// Rows for the receiver's vnodes. `edge` is the id of the exchange node.
     case rows(edge: OperatorID, Delta)
-    /// From a worker: it has flushed a stage, and knows of no work before the stage `next`.
+    /// Sent by a worker, it says that the worker has flushed a stage, and knows of no work before the stage `next`.
     ///
-    /// To a worker: all have sent the barrier with this number, and it has the rows that they sent before. `next` is the
-    /// least of theirs.
+    /// Received by a worker, it says that all workers have sent the barrier with this number, and that the rows they
+    /// sent before have arrived. `next` is then the least of their values.
     case barrier(Int, next: Int)
 
     /// The stage of the operators with no exchange behind them. No barrier follows it.
@@ -22,7 +23,7 @@ package struct OutboundMessage: Sendable {
 
     package var target: Int
     package var message: ExchangeMessage
-    /// The number of the barrier that must not overtake it.
+    /// The number of the barrier that must not overtake this message.
     package var barrier: Int
 
     package init(target: Int, message: ExchangeMessage, barrier: Int) {

@@ -1,9 +1,13 @@
+// Detects skew. All rows of a key go to one worker, so a very frequent key can overload that worker. `KeySampler`
+// samples the rows that an exchange sends to the workers, and reports the most frequent key in the operator's
+// statistics.
+
 /// The key that most rows of an exchange have had lately.
 package struct HotKey: Sendable, Codable, Hashable {
-    /// As a row's text, such as `(42,de)`. A long one is cut.
+    /// The key as the text of a row, such as `(42,de)`. A long text is cut.
     package var text: String
     package var vnode: Int
-    /// Rows per second with this key, and with any.
+    /// The rows per second with this key. `allRows` is the rate for all keys.
     package var rows: Double
     package var allRows: Double
 
@@ -26,7 +30,7 @@ final class KeySampler {
     private let encoded = EncodedKeys()
     /// The keys' hashes. A period has a few hundred at most.
     private var seen: [(hash: UInt64, count: Int)] = []
-    /// The place of the commonest one, and its text once it has come again.
+    /// The index in `seen` of the most frequent key. `text` is set once that key has occurred twice.
     private var most: Int = 0
     private var text: [UInt8] = []
     /// Since the period began: how many rows were looked at, and how many have passed.
@@ -41,7 +45,8 @@ final class KeySampler {
     private static let (pause, period): (Int64, Int64) = (200_000_000, 3_000_000_000)
     /// How many rows one look takes at most, and how many a period needs.
     private static let (rowsMax, samplesMin): (Int, Int) = (32, 32)
-    /// A look costs as much as exchanging a few small batches.
+    /// The least number of rows between two samplings, because a sampling costs as much as exchanging a few small
+    /// batches.
     private static var unseenMin: Int { 16 }
     private static let textBytesMax: Int = 200
 
@@ -62,7 +67,7 @@ final class KeySampler {
         unseen = 0
         let start: Int64 = began ?? now
         (began, looked) = (start, now)
-        // One row by chance from each stretch, so that no pattern of the input misleads.
+        // One random row is taken from each stretch of the batch, so that no pattern of the input misleads.
         let count: Int = min(delta.count, Self.rowsMax)
         let columns: [Column] = withUnsafeTemporaryAllocation(of: Int32.self, capacity: count) { picks in
             for place in 0..<count {
@@ -105,6 +110,6 @@ final class KeySampler {
             rows: text.isEmpty ? 0 : all * Double(seen[most].count) / Double(samples), allRows: all)
     }
 
-    /// nil until it has seen enough.
+    /// The most frequent key, or nil until enough rows were sampled.
     var hottest: HotKey? { present ?? last }
 }

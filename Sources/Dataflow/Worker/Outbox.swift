@@ -18,7 +18,7 @@ final class Outbox {
         nextBarrier += 1
     }
 
-    /// `body` may add messages. They wait for the next call.
+    /// Passes all messages to `body` and removes them. Messages that `body` adds wait for the next call.
     func drain(_ body: (OutboundMessage) -> Void) {
         guard !messages.isEmpty else { return }
         var taken: [OutboundMessage] = exchange(&messages, with: [])

@@ -13,7 +13,7 @@ final class Schedule {
     var origins: UInt64 = 0
     /// All nodes before this ``Worker/Node/position`` have flushed.
     private(set) var position: Int64 = 0
-    /// Places in ``active`` of the nodes that have still to flush, by position.
+    /// The indexes in ``active`` of the nodes that have still to flush, ordered by position.
     private var waiting = TimeHeap()
     /// The first stage that rows were sent to since the last barrier.
     private var sentStage: Int = ExchangeMessage.lastStage
@@ -36,7 +36,7 @@ final class Schedule {
         active.append(node)
     }
 
-    /// An active node flushes in its turn, if its operator needs that.
+    /// Queues an active node for its flush, if its operator needs one.
     func enqueue(_ node: Worker.Node) {
         guard !node.isWaiting, node.operation.needsFlush, let place = node.place else { return }
         precondition(node.position > position, "operator \(node.spec.id.rawValue) has got rows after its turn")

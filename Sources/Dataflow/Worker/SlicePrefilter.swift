@@ -1,4 +1,5 @@
-/// Selects from a batch the rows that belong to a ``RowSlice``, or the rows that do not.
+/// Selects from a batch the rows that belong to a ``RowSlice``, or the rows that do not. A *slice* is a part of a
+/// relation, such as a span of time. With this filter, a partial backfill computes only that part of a view again.
 package final class SlicePrefilter {
     private struct Term {
         let value: CompiledExpression
@@ -22,7 +23,7 @@ package final class SlicePrefilter {
 
     var takesAll: Bool { terms.isEmpty }
 
-    /// The rows in the slice, or those outside of it. What truncates a table belongs to every slice.
+    /// Returns the rows in the slice, or the rows outside it. A truncation of a table belongs to every slice.
     package func rows(of delta: Delta, inside: Bool = true) -> Delta {
         if takesAll, inside { return delta }
         if delta.count == 1, UpsertWeight.swept(by: delta.weight(at: 0)) != nil { return delta }
@@ -63,7 +64,7 @@ package final class SlicePrefilter {
 
     private static func short(_ hash: UInt64) -> UInt32 { UInt32(hash >> UInt64(64 - RowSlice.hashBits)) }
 
-    /// The test that the values of an expression for these rows pass.
+    /// Builds a test that accepts the values which an expression has for these rows.
     package static func test(among value: Expression, of rows: [Delta]) throws(GraphError) -> RowSlice.Test {
         let compiled: CompiledExpression = try CompiledExpression(value)
         let encoder: KeyEncoder = KeyEncoder(types: [value.type], equality: .sql)

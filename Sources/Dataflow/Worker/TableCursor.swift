@@ -1,4 +1,7 @@
-/// Reads the rows that a table with a key had at one moment, a batch at a time, while the table goes on changing.
+/// Reads the rows that a table with a key had at one moment, a batch at a time, while the table goes on changing. A
+/// *backfill*, which computes the first rows of a new view, starts from these rows. The cursor can also save its
+/// progress in checkpoints, and skip what an earlier backfill has read. A *hot* table is in memory, and a *cold* table
+/// on disk.
 final class TableCursor {
     private enum Rest {
         /// The table keeps its replaced rows while `hold` lives.
@@ -12,13 +15,14 @@ final class TableCursor {
     let rowCount: Int
     private let key: [Int]
     private(set) var rowsRead: Int = 0
-    /// What the last checkpoint lacks: the hot rows from this place on, or the cold ones from this hash on.
+    /// The last checkpoint lacks the hot rows from this index on, or the cold rows from `unsavedHash` on.
     private var unsavedRow: Int = 0
     private var unsavedHash: UInt64? = 0
-    /// What an earlier backfill has read. For a hot table: how often each stored row, and the rows that are gone.
+    /// For a hot table, how often an earlier backfill has read each stored row. `gone` has the rows that it has read
+    /// and that the table no longer has.
     private var times: [Int8] = []
     private var gone: [Delta] = []
-    /// For a cold one: all of it, and what the last checkpoint lacks of that.
+    /// For a cold table, all rows that an earlier backfill has read, and the first hash that the last checkpoint lacks.
     private var earlier: (store: ColdStore, from: UInt64?)?
     private var difference: ColdStore?
 
@@ -98,7 +102,7 @@ final class TableCursor {
         }
     }
 
-    /// Before the first push: an earlier backfill has passed these rows or changes on.
+    /// Notes rows or changes that an earlier backfill has passed on. Call it before the first push.
     func noteEarlier(_ rows: Delta) {
         switch rest {
         case .hot(let upsert, let numbers, _):
@@ -129,7 +133,8 @@ final class TableCursor {
         }
     }
 
-    /// From now on, it leaves out what the earlier backfill has read. Returns the rows that this must first take back.
+    /// Makes the cursor skip the rows that the earlier backfill has read. Returns the retractions to push first, for
+    /// rows that have changed since.
     func skipEarlier() -> [Delta] {
         switch rest {
         case .hot(let upsert, let numbers, let hold):

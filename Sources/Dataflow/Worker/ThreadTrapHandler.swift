@@ -20,7 +20,7 @@ package final class ThreadTrapHandler {
         pthread_setspecific(key, nil)
     }
 
-    /// For the signal handler. It returns if the thread does no such work.
+    /// Ends the calling thread if it is inside ``run(_:onTrap:)``, and returns otherwise. The signal handler calls it.
     package static func endThread() {
         guard let own: UnsafeMutableRawPointer = pthread_getspecific(key) else { return }
         pthread_setspecific(key, nil)

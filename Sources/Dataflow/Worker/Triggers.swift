@@ -5,9 +5,9 @@ struct Triggers {
     var due: [Worker.Node] = []
     /// By table, the nodes that drop state when its watermark moves.
     private(set) var expiring: [RelationID: [Worker.Node]] = [:]
-    /// The nodes that tell watermarks.
+    /// The nodes that emit watermarks.
     private(set) var watchers: [Worker.Node] = []
-    /// For each of them, the origins of its tables and of the nodes that it tells. nil after a change of the graph.
+    /// For each watcher, the ``Worker/Node/origins`` of its tables and of its readers. nil after a change of the graph.
     private var watchedOrigins: [UInt64]?
     private var temporals: [Worker.Node] = []
 

@@ -1,8 +1,10 @@
-/// Describes how to compute a view for some vnodes only, as a worker would that owns just these vnodes.
+/// Describes how to compute only a part of a view: the rows of some *vnodes* (ranges of key hashes). Such a part needs
+/// less state than the whole view.
 ///
-/// The last exchanges before the view drop the rows of other vnodes. Operators before these keep all their state.
+/// The last exchanges before the view drop the rows of other vnodes. Operators before these exchanges keep all their
+/// state.
 package struct VNodeSlice: Hashable, Sendable, Codable {
-    /// The view's rows that come out right. It may get others, which mean nothing.
+    /// The view's rows that are computed correctly. The view may get other rows too, which mean nothing.
     package let rows: VNodeRows
     let exchanges: Set<OperatorID>
 
@@ -11,7 +13,7 @@ package struct VNodeSlice: Hashable, Sendable, Codable {
         var places = RowDistribution()
         for node in nodes { places.add(node) }
         guard case .columns(let columns) = places.place(of: output), !columns.isEmpty else { return nil }
-        // An exchange may also feed operators before another one. These need all its rows.
+        // An exchange may also feed operators that lie before another exchange. Those operators need all its rows.
         var (near, far): (Set<OperatorID>, Set<OperatorID>) = ([output], [])
         for node in nodes.reversed() {
             if far.contains(node.id) || node.kind.isExchange {
@@ -26,7 +28,7 @@ package struct VNodeSlice: Hashable, Sendable, Codable {
 }
 
 extension Worker {
-    /// Call it before the first epoch.
+    /// Makes the slice's exchanges drop the rows of other vnodes. Call it before the first epoch.
     package func keep(only cut: VNodeSlice) {
         for id in cut.exchanges { (nodes[id]?.operation as? ExchangeOperator)?.vnodes = cut.rows.vnodes }
     }
@@ -45,7 +47,7 @@ extension Delta {
 }
 
 extension QueryFragment {
-    /// One that gives these rows of a relation as they are. Nodes of an earlier build give all.
+    /// Creates a fragment that returns these rows of a relation unchanged. Nodes of an earlier build return all rows.
     package init(_ rows: VNodeRows?, of types: [DataType]) {
         self.init(nodes: [GraphNode(id: OperatorID(1), kind: .scan(relation: ""), inputs: [], types: types, owner: "")])
         vnodes = rows

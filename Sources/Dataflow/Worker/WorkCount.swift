@@ -1,9 +1,10 @@
 internal import CMalloc
 internal import Synchronization
 
-/// Counts the rows that this process's operators have taken, and those of their state that they have read or written.
+/// Counts the rows that this process's operators have taken, and the rows of state that they have read or written.
 ///
-/// Unlike time, it does not depend on the machine. `chaos/cost` compares it. Add whole batches, not single rows.
+/// Unlike time, this measure of cost does not depend on the machine, so `chaos/cost` can compare it between runs. Add
+/// whole batches, not single rows.
 package enum WorkCount {
     private static let count = Atomic<Int>(0)
 

@@ -1,4 +1,8 @@
-/// A sink that takes dead letters. They go straight to its output, and the rows of its inputs go nowhere.
+// Delivers *dead letters* to the sinks that export them. A dead letter is a record that a table has refused, or a row
+// on which a view has failed. Dead letters do not flow through the graph, so the worker hands them to the sink's output
+// directly.
+
+/// The operator of a sink of dead letters. It only holds the sink's output, and ignores the rows of its inputs.
 final class DeadLetterSink: Operator {
     let rowOutput: any RowOutput
     let kind: OperatorKind.Sink.DeadLetters

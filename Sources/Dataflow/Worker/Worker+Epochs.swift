@@ -1,4 +1,7 @@
-/// Runs epochs: see ``Schedule``.
+// Runs one *epoch* on a worker, the step in which a batch of new records passes through the graph of operators. Rows
+// are pushed into the sources and flow on at once. Then the operators that hold rows back flush, stage by stage, and
+// the workers meet at a barrier between two stages. `Schedule` decides the order.
+
 extension Worker {
     /// Whether every operator has flushed and every barrier has come.
     package var isEpochComplete: Bool { if case .complete = phase { true } else { false } }
@@ -178,7 +181,7 @@ extension Worker {
         schedule.enqueue(node)
     }
 
-    /// Has a node work: what its functions may take long over is asked about at its flag.
+    /// Runs work of a node, and counts its time. Long-running functions check the node's stop flag meanwhile.
     @inline(__always)
     func run(_ node: Node, _ work: () -> Void) {
         DecimalScratch.scoped { timed(node) { LongWork.asking(node.stop, work) } }
@@ -197,7 +200,8 @@ extension Worker {
         working = outer.map { ($0.node, end) }
     }
 
-    /// If the rows are only updates, `changed` may name the columns in which they differ.
+    /// Passes a node's output to its consumers. If the rows are only updates, `changed` may name the columns in which
+    /// they differ.
     func emit(_ delta: Delta, from node: Node, changed: ColumnSet = .all) {
         node.rowsOut += Int64(delta.count)
         for place in node.imports.indices { node.imports[place].add(delta) }

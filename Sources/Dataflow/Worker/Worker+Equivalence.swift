@@ -1,4 +1,6 @@
-/// State that moves to the operators of a view's other version, as it is.
+// Hands operator state from one version of a view to another, so that the new version need not replay the log. That is
+// possible where a new operator has an *equivalent*: a running operator that computes the same rows.
+
 extension Worker {
     /// Between two epochs: newly installed operators take the place of their equivalents, which must be removed next.
     ///
@@ -12,7 +14,7 @@ extension Worker {
         into owners: Set<RelationID>
     ) throws(GraphError) {
         for node in owners.flatMap({ owned[$0] ?? [] }).sorted(by: { $0.rank < $1.rank }) {
-            // The equivalents have got the constant rows long ago.
+            // The constant rows are discarded, because the moved state already includes them.
             if case .values = node.spec.kind { node.operation.flush { _ in } }
             guard node.spec.kind.keepsState, let id: OperatorID = equivalents[node.id] else { continue }
             guard let equivalent: Node = nodes[id], !equivalent.stop.isSet else {
@@ -36,7 +38,7 @@ extension Worker {
 }
 
 extension Operator {
-    /// Tells it the watermarks under the names by which it knows the tables.
+    /// Begins an epoch, with the watermarks under the names by which the operator knows the tables.
     @inline(__always)
     final func beginEpoch(ofTables watermarks: [RelationID: Int64]) {
         beginEpoch(watermarks: presentTables?.compactMapValues { watermarks[$0] } ?? watermarks)

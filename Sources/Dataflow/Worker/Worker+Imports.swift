@@ -1,28 +1,33 @@
-/// Rows on their way from a running operator to new ones that are built beside it: first all that have passed, and then
-/// the changes of each epoch. See ``ImportPlan``.
+// Lets a new view start from the rows that running operators already keep, instead of replaying the log. The new view
+// is built in a separate dataflow, a *backfill*. An *import* feeds that backfill with a running operator's present
+// rows, and then with the changes of each later epoch, until it has caught up. `ImportPlan` chooses the imports.
+
+/// The queue of one import: first all rows that the running operator has so far, and then the changes of each epoch.
 package final class ImportedRows {
     /// The epoch of the changes that are arriving now.
     package var epoch: Int64 = .min
     /// The bytes of the changes that wait.
     package private(set) var backlogBytes: Int = 0
-    /// Whether the operator has them on disk.
+    /// Whether the operator keeps its rows on disk.
     package fileprivate(set) var isCold: Bool = false
-    /// The node whose output it gets.
+    /// The node whose output is imported.
     fileprivate weak var source: Worker.Node?
     private var waiting: [(epoch: Int64, rows: Delta?)] = []
-    /// The rows of a table are read only when their turn comes.
+    /// Reads the rows of a table lazily, when they are pushed.
     fileprivate var table: TableCursor?
-    /// How many of these there were.
+    /// The number of rows that `table` had.
     package fileprivate(set) var tableRows: Int = 0
     private var taken: Int = 0
     private var isTableRead: Bool = false
-    /// Whether checkpoints get the rows that it has passed on. A later backfill then passes on only what differs from them.
+    /// Whether checkpoints get the rows that were passed on. A later backfill then passes on only what differs from
+    /// them.
     package var isSaved: Bool = false {
         didSet { if !isSaved { unsaved = [] } }
     }
-    /// What the last checkpoint lacks of these, besides the table's rows.
+    /// The rows that were passed on since the last checkpoint, without the table's rows.
     private var unsaved: [Delta] = []
-    /// While a checkpoint is read: its rows, unless the table takes them. Then: what comes first, to make up for them.
+    /// While a checkpoint is read, this has its rows, unless `table` takes them. Afterwards it has the changes that
+    /// must be pushed first to bring these rows up to date.
     private var earlier: [Delta] = []
 
     func add(_ rows: Delta) {
@@ -31,7 +36,7 @@ package final class ImportedRows {
         waiting.append((epoch, rows))
     }
 
-    /// How many of a table's rows it has still to pass on. It is 0 only when the changes come next.
+    /// How many of a table's rows are still to be passed on. It is 0 only when the changes come next.
     package var tableRowsLeft: Int { isTableRead ? 0 : table.map { max($0.rowCount - $0.rowsRead, 1) } ?? 0 }
 
     /// Pushes the next batch. Returns false if there is none, or if it is of a later epoch.
@@ -64,7 +69,7 @@ package final class ImportedRows {
         earlier = Consolidation.consolidate(unsaved + earlier.map { $0.negated() }, types: types)
     }
 
-    /// Pushes the next batch of what makes up for a checkpoint. Returns false if there is none.
+    /// Pushes the next batch of the changes that bring a checkpoint up to date. Returns false if there is none.
     package func pushDifference(into worker: Worker, source: OperatorID) -> Bool {
         earlier.popLast().map { worker.push($0, source: source) } != nil
     }

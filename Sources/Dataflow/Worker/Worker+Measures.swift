@@ -1,5 +1,9 @@
 internal import Synchronization
 
+// Measurements that a worker takes for monitoring: the share of NULLs in a table's columns, the most frequent key of an
+// exchange, the bytes that reach a sink, and which operator is running now. None of them affects the rows that
+// operators produce.
+
 /// How many of a table's rows were looked at, and how many of these had NULL in each column.
 package struct NullCounts: Sendable, Codable, Hashable {
     package var rows: Int64 = 0
@@ -10,7 +14,7 @@ package struct NullCounts: Sendable, Codable, Hashable {
     /// How many rows of one batch are looked at.
     private static let rowsMax: Int = 256
 
-    /// Deletions do not count, because they have only their key.
+    /// Samples a batch. Deletions do not count, because they have only their key.
     mutating func note(_ delta: Delta, width: Int) {
         if columns.count < width { columns += Array(repeating: 0, count: width - columns.count) }
         let step: Int = delta.count / Self.rowsMax | 1
@@ -35,9 +39,8 @@ extension [Int64] {
     }
 }
 
-/// What operators are told of the work. It decides nothing of what they give.
 extension Worker {
-    /// What is measured of some kinds of nodes, besides their rows and time.
+    /// The extra measurements of exchanges, sources and sinks, besides their rows and time.
     final class Meter {
         /// Set only for an exchange.
         var keys: KeySampler?
@@ -61,7 +64,8 @@ extension Worker {
         }
     }
 
-    /// Decoding a batch of a source has taken so long. `whole` are its rows, if they have all of the table's columns.
+    /// Adds the time that decoding a batch of a source has taken. `whole` are its rows, if they have all of the table's
+    /// columns.
     package func noteDecoding(of source: OperatorID, nanoseconds: Int64, whole: Delta?, width: Int) {
         guard let node: Node = entry(source) else { return }
         node.nanoseconds += nanoseconds
@@ -98,7 +102,7 @@ package final class WorkerActivity: Sendable {
         readers.all.withLock { $0[OperatorID(id.load(ordering: .relaxed))] ?? [] }
     }
 
-    /// The time that the operator at work has taken and not counted yet. nil if none is.
+    /// The time that the running operator has taken and that is not counted yet. nil if no operator is running.
     package func uncounted(at now: Int64) -> OperatorStatistics? {
         let (id, since): (Int, Int64) = (id.load(ordering: .relaxed), since.load(ordering: .relaxed))
         guard id >= 0, since > 0, now > since else { return nil }

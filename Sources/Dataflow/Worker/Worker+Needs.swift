@@ -1,17 +1,18 @@
-/// Rows that lack what no operator reads.
-///
-/// A row error shows the operator's whole input row, and must not depend on what other views read. So the operators
-/// that get partial rows hold their errors back. If there are any, they run once more on the whole rows, only to report.
+// Column pruning at run time. The worker finds out which columns the downstream operators read, so that sources and
+// tables can produce *partial rows* without the other columns. But a row error shows the operator's whole input row,
+// and must not depend on what other views read. So operators that get partial rows hold their errors back, and if there
+// are any, they run once more on the whole rows, only to report them.
+
 extension Worker {
-    /// What is read of a node's rows.
+    /// Says which parts of a node's rows are read downstream.
     final class Demand {
-        /// For each column; nil if all is read.
+        /// The need for each column, or nil if everything is read.
         fileprivate var needs: [Need]?
         /// Holds back the errors of the nodes after this one that may get partial rows.
         fileprivate let errors = Operator.HeldErrors()
         /// The number of further batches that get all their columns, because errors tend to repeat.
         fileprivate var wholeBatches: Int = 0
-        /// For a function with several rows: see ``Operator/visibleNeeds``.
+        /// Set for a set-returning function; see ``Operator/visibleNeeds``.
         fileprivate(set) var visibleNeeds: [Need]?
     }
 
@@ -128,12 +129,13 @@ extension Worker {
 }
 
 extension Worker.Node {
-    /// A prefilter may read any column.
+    /// Whether the node can work on partial rows. A node with a prefilter cannot, because the prefilter may read any
+    /// column.
     fileprivate var takesPartialRows: Bool { spec.kind.isRowByRow && prefilters.isEmpty }
 }
 
 extension OperatorKind {
-    /// The input columns that an operator reads which works row by row, if `output` is read of its rows.
+    /// The input columns that a row-by-row operator reads, if the columns `output` of its rows are read.
     fileprivate func reads(for output: ColumnSet) -> ColumnSet {
         guard expressions.allSatisfy(\.cannotFail) else { return .all }
         var reads = output

@@ -1,11 +1,14 @@
 internal import CXXHash
 
+// The nodes and edges of a worker's running graph. A `Node` wraps one operator with all that the worker tracks for it:
+// its consumers, its place in the epoch's schedule, and its counters.
+
 extension Worker {
     /// The way from a node to one of its consumers.
     struct Edge {
         let node: Node
         let port: Int
-        /// The columns that are read behind it. Only nodes with a ``Demand`` know fewer than all.
+        /// The columns that are read downstream of the edge. They are fewer than all only if the node has a ``Demand``.
         var reads: ColumnSet = .all
 
         func prefetch() { prefetchObject(node) }
@@ -18,15 +21,15 @@ extension Worker {
         /// The last clock time that the operator was told.
         var clock: Int64?
         var consumers: [Edge] = []
-        /// The most exchanges on a way to its output.
+        /// The greatest number of exchanges on any path to the node's output.
         var depth: Int = 0
         /// Whether its rows can reach another worker.
         var feedsExchange: Bool = false
-        /// One bit for each source before it. Sources share bits if there are many.
+        /// One bit for each source upstream of the node. Sources share bits if there are many.
         var origins: UInt64 = 0
         /// Whether its rows may come as updates: see ``Delta/withoutEmptyUpdates()``.
         var hasUpdates: Bool = false
-        /// Where it is in ``Schedule/active``. nil while the epoch has not reached it.
+        /// The node's index in ``Schedule/active``. nil while the epoch has not reached the node.
         var place: Int32?
         /// Whether it has still to flush.
         var isWaiting: Bool = false
@@ -34,17 +37,18 @@ extension Worker {
         var wasEmpty: Bool = false
         /// The index that a lookup reads.
         var index: Node?
-        /// Whether rows were taken back from it in this epoch.
+        /// Whether the node has received retractions in this epoch.
         var hasRetractions: Bool = false
         /// If this is set, the operator moves to disk before its next batch, if it can.
         var spill: (() -> Void)?
-        /// Whether the operators behind it are at work on its rows.
+        /// Whether downstream operators are processing this node's rows right now.
         var isEmitting: Bool = false
-        /// Greater than that of its inputs.
+        /// The node's position in topological order, which is greater than that of its inputs.
         var rank: Int = 0
         var rowsIn: Int64 = 0
         var rowsOut: Int64 = 0
-        /// Spent in the operator itself, without what it passed rows to; and what that was when the epoch began.
+        /// The time spent in the operator itself, without its consumers. `nanosecondsBefore` is the value when the
+        /// epoch began.
         var nanoseconds: Int64 = 0
         var nanosecondsBefore: Int64 = 0
         /// nil if the worker has no clock.
@@ -52,16 +56,16 @@ extension Worker {
 
         /// Set when the node's relations have been given up.
         let stop: StopFlag
-        /// While it builds only a slice: what it takes on each input. Otherwise it is empty.
+        /// While the node builds only a slice of its state, the filter for each input. Otherwise the list is empty.
         var prefilters: [SlicePrefilter] = []
         /// The imports that receive this node's rows for operators of other dataflows.
         var imports: [ImportedRows] = []
         let role: Role
         private let schedule: Schedule
 
-        // Epochs rarely read the rest, so it stays out of the cache.
+        // Epochs rarely read the fields from here on, so they come last and stay out of the cache.
         var spec: GraphNode
-        /// What is read of its rows, as it was last found.
+        /// Caches which parts of the node's rows are read.
         var demand: Demand?
         /// The types of the operator's inputs.
         let inputs: [[DataType]]

@@ -1,5 +1,7 @@
-/// Operators that build only a slice of their state, and how that is joined with the rest. It uses the tables that
-/// snapshots write and read, so no operator knows of it.
+// Supports a *partial backfill*, which computes only a *slice* of a view's state again, such as one span of time. While
+// the slice is built, prefilters keep all other rows out of the operators. The new slice then replaces the same slice
+// of the running state. The merge uses the tables that snapshots write and read, so no operator needs code for it.
+
 extension Worker {
     /// From now on, these nodes take only some rows.
     package func narrow(_ prefilters: [OperatorID: [RowSlice]]) throws(GraphError) {
@@ -10,7 +12,7 @@ extension Worker {
         }
     }
 
-    /// All nodes take all rows again.
+    /// Removes the prefilters of these nodes, so that they take all rows again.
     package func widen(_ ids: some Sequence<OperatorID>) {
         for case let node? in ids.map({ nodes[$0] }) {
             node.prefilters = []
@@ -19,17 +21,18 @@ extension Worker {
         forgetDemands()
     }
 
-    /// nil if the node is no view.
+    /// Returns the view of a node, or nil if the node is no view.
     package func view(at id: OperatorID) -> (id: RelationID, types: [DataType])? {
         guard let spec: GraphNode = nodes[id]?.spec, case .view(let view) = spec.kind else { return nil }
         return (view.id, spec.types)
     }
 
-    /// Stops a node whose state another one has taken. Barriers still pass.
+    /// Stops a node whose state another node has taken. Barriers still pass.
     package func retire(_ id: OperatorID) { nodes[id]?.stop.isSet = true }
 
-    /// Between two epochs: node `own` of `builder` has built a slice, and node `rest` here has all other state. Both
-    /// together go to the node `target` here, which is one of the two. Nothing is emitted.
+    /// Merges a slice with the remaining state, between two epochs. Node `own` of `builder` has built the slice, and
+    /// node `rest` here has all other state. Both go to the node `target` here, which is one of the two. Nothing is
+    /// emitted.
     package func join(
         _ own: OperatorID, of builder: Worker, _ slices: [RowSlice], with rest: OperatorID, as target: OperatorID
     ) throws(GraphError) -> PartialBackfillReport {

@@ -1,4 +1,7 @@
-/// Which relations need each operator: they get its errors, answer for its time and memory, and may be given up.
+// Tracks which relations (tables, views and sinks) need each of a worker's operators, since views can share operators.
+// These relations, the operator's *readers*, get its row errors and are charged for its time and memory. A relation can
+// also be *given up*, which stops the operators that no other relation needs.
+
 extension Worker {
     /// Decides where the row errors of changed nodes go: those of a table's operators go to the table, others to every
     /// relation that needs the rows. There may be several, since views share operators.
@@ -29,7 +32,7 @@ extension Worker {
         }
     }
 
-    /// These nodes, and all whose readers follow from theirs.
+    /// Returns these nodes, and all upstream nodes whose readers follow from theirs.
     func withFeeders(_ first: [Node]) -> [Node] {
         var seen: Set<OperatorID> = Set(first.map(\.spec.id))
         var (found, open): ([Node], [Node]) = ([], first)
@@ -60,7 +63,7 @@ extension Worker {
     /// The relations that need the rows of the operator that is at work. Empty if none is.
     package var relationsAtWork: Set<RelationID> { working?.node.readers ?? [] }
 
-    /// Does something else within the work of an operator, whose time that is not.
+    /// Runs `body` in the midst of an operator's work, without charging its time or memory to that operator.
     package func interrupted(_ body: () -> Void) {
         if let clock, let working { working.node.nanoseconds += clock() - working.since }
         ProcessMemory.charge(to: nil)
@@ -82,7 +85,7 @@ extension Worker {
         var times: [RelationID: Int64] = [:]
         for node in schedule.active
         where node.nanoseconds > node.nanosecondsBefore && !node.stop.isSet && counts(node.readers) {
-            // That time is the disk's.
+            // Look-ups in a table on disk are not counted, because their time is spent waiting for the disk.
             let reader: Operator = (node.operation as? LookupOperator)?.index?.operation ?? node.operation
             if reader.lookup?.node.operation is ColdOperator { continue }
             for name in node.readers { times[name, default: 0] += node.nanoseconds - node.nanosecondsBefore }
@@ -107,8 +110,9 @@ extension Worker {
         return found
     }
 
-    /// Gives up relations, within an epoch or between two, with all that reads them: their operators take no rows and emit none, and barriers
-    /// pass. What others share goes on. Returns all that are given up now.
+    /// Gives up relations and all relations that read them, within an epoch or between two. Their operators take no
+    /// rows and emit none, and barriers pass. Operators that other relations share go on. Returns all relations that
+    /// are given up now.
     ///
     /// With `ids`, only these operators stop: relations that are not installed yet may need the others.
     @discardableResult

@@ -1,4 +1,7 @@
-/// What a worker's operators keep, for snapshots.
+// Connects a worker's operators to snapshots. It lists their state as named tables, says which worker must restore each
+// table's rows, and restores the state before the first epoch. It also *spreads* nodes whose rows could not be assigned
+// to a worker otherwise, by putting an exchange in front of them (see `StateMove`).
+
 extension Worker {
     /// The tables of all operators, between two epochs. An operator that was given up has none.
     package var stateTables: [StateTable] { stateTables(places) }
@@ -34,7 +37,7 @@ extension Worker {
             } else {
                 (operation.stop, operation.errors) = (nil, nil)
                 DecimalScratch.scoped { operation.abandonEpoch() }
-                // That may have replaced an empty table.
+                // Abandoning the epoch may have replaced an empty table.
                 guard fits() else { continue }
             }
             for table in Self.tables(of: operation, spec, places) { undo.restore(table, own: own) }
@@ -60,10 +63,10 @@ extension Worker {
         return found
     }
 
-    /// The names of the tables whose rows lay elsewhere when only these nodes were spread.
+    /// Returns the names of the tables whose rows lay on other workers when only these nodes were spread.
     ///
-    /// They get no way back to a snapshot of that time. A table that goes back takes each new vnode from the file of
-    /// its former owner, and their rows may be in any file.
+    /// Such tables cannot be undone to a snapshot of that time. An undone table takes each new vnode from the file of
+    /// the vnode's former owner, but their rows may be in any file.
     ///
     /// - Parameter table: gives the name of a view's table.
     package func tablesMoved(since spread: Set<OperatorID>, table: (RelationID) -> String) -> Set<String> {
@@ -160,8 +163,8 @@ extension Worker {
             find)
     }
 
-    /// Before the first epoch: `load` gives the operators what they kept, as of a time of the clock. What comes of it
-    /// has been told.
+    /// Restores the operators' state before the first epoch, as of a time of the clock. `load` fills their tables. The
+    /// resulting output is discarded, because it was emitted before the snapshot.
     package func restore<Failure>(
         clock: Int64?, _ load: ([StateTable]) throws(Failure) -> Void
     ) throws(Failure) {

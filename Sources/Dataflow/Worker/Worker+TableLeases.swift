@@ -1,16 +1,22 @@
-/// The rows of a table with a key, on their way between two versions of that table. See ``BorrowedRows``.
+// Lets two versions of a table with a key share one copy of the rows. The *lender* stores the rows, and the *borrower*
+// reads them through `BorrowedRows`. This file stops a borrower's operator when it is not needed, and moves the rows to
+// the borrower when the two swap roles.
+
 extension Worker {
-    /// A table has begun to borrow. Its operator goes on only if it has columns that the lender lacks.
+    /// Notes that a table has begun to borrow. Its operator goes on only if it has columns that the lender lacks.
     package func beginBorrowing(at id: OperatorID, as origins: ColumnOrigins) {
         nodes[id]?.stop.isSet = origins.constants.isEmpty
     }
 
-    /// Between two epochs: the borrower's operator takes the rows of the lender's, which stops. Nothing may read that one any more.
+    /// Moves the rows from the lender's operator to the borrower's, between two epochs. The lender's operator stops,
+    /// and nothing may read it any more.
     ///
-    /// - Parameters:
-    ///   - epoch: the last one that has ended.
-    ///   - hasOwnValues: whether some rows may have other values than constants in the columns that the lender lacks.
-    /// - Returns: what the lender shows from now on.
+    /// - Parameter epoch: the last epoch that has ended.
+    ///
+    /// - Parameter hasOwnValues: whether some rows may have other values than constants in the columns that the lender
+    /// lacks.
+    ///
+    /// - Returns: the rows that the lender shows from now on.
     package func moveRows(
         _ borrowed: BorrowedRows, from lenderID: OperatorID, to id: OperatorID, after epoch: Int64, hasOwnValues: Bool
     ) throws(GraphError) -> BorrowedRows {
@@ -37,7 +43,7 @@ extension Worker {
                 borrowed.lender.follow(UpsertOperator(key: borrowed.lender.key, types: lender.spec.types))
                 former = BorrowedRows(borrowed.lender, from: borrowed.own, as: origins.inverse(to: lender.spec.types))
             } else {
-                // Its own files have the dropped columns, and nothing changes these files any more.
+                // The lender's own files have the dropped columns, and nothing changes these files any more.
                 let types: [DataType] = lender.spec.types
                 let same = PreviousColumns(origins: ColumnOrigins(types.indices.map { $0 }, types: types), dropped: nil)
                 former = BorrowedRows(borrowed.lender, from: borrowed.lender, same, lastEpoch: lastEpoch)

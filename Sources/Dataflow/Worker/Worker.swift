@@ -12,7 +12,8 @@ package final class Worker {
     package let workerCount: Int
     /// The worker that owns each vnode.
     package internal(set) var owners: [Int32]
-    /// While it is set, no node may be installed, and no snapshot may begin.
+    /// The vnode that is partly moved to another worker. While it is set, no node may be installed, and no snapshot may
+    /// begin.
     var split: VNode.Split?
     private(set) lazy var vnodeRows = VNodeCounter()
     var nodes: [OperatorID: Node] = [:]
@@ -40,7 +41,7 @@ package final class Worker {
     private var addedCount: Int = 0
     private var originCount: Int = 0
     let outbox = Outbox()
-    /// The nodes at which an epoch begins. Otherwise it is empty, but keeps its room.
+    /// Scratch space for the nodes at which an epoch begins. It is empty otherwise, but keeps its capacity.
     var fed: [Node] = []
     package let readers = OperatorReaders()
     let stop = StopFlag()
@@ -60,7 +61,7 @@ package final class Worker {
 
     /// See ``StopFlag/overrun``.
     package func onOverrun(_ body: @escaping () -> Void) { stop.overrun = body }
-    /// Read around each batch, if there is one, to tell where time goes; it decides nothing of what operators give.
+    /// The clock that measures the operators' time, read around each batch. It never affects their output.
     package var clock: (() -> Int64)?
     /// The node that works now, and since when.
     var working: (node: Node, since: Int64)? {
@@ -75,7 +76,7 @@ package final class Worker {
     package var looksUpCountedRows: Bool = true {
         didSet { if looksUpCountedRows, !oldValue { nodes.values.forEach(bindLookup) } }
     }
-    /// A query's error has only its message.
+    /// Whether errors show the failed row. That is false for a query, whose error has only a message.
     var showsFailedRows: Bool = true
     var phase: Phase = .complete
 
@@ -96,7 +97,7 @@ package final class Worker {
         precondition(self.owners.count == VNode.count)
     }
 
-    /// Nodes hold each other and the schedule.
+    /// Breaks the reference cycles, because nodes hold each other and the schedule.
     deinit {
         schedule.reset()
         for node in nodes.values { node.consumers = [] }
@@ -217,7 +218,7 @@ package final class Worker {
         forgetDemands()
     }
 
-    /// An exchange behind these nodes may have come or gone.
+    /// Updates the stages of these nodes and their inputs, after an exchange downstream of them was added or removed.
     private func updateStages(of ids: [OperatorID]) {
         var open = workerCount > 1 ? ids : []
         while let id = open.popLast() {
