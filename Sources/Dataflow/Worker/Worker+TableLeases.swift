@@ -11,11 +11,9 @@ extension Worker {
     /// Moves the rows from the lender's operator to the borrower's, between two epochs. The lender's operator stops,
     /// and nothing may read it any more.
     ///
-    /// - Parameter epoch: the last epoch that has ended.
-    ///
-    /// - Parameter hasOwnValues: whether some rows may have other values than constants in the columns that the lender
-    /// lacks.
-    ///
+    /// - Parameters:
+    ///   - epoch: the last epoch that has ended.
+    ///   - hasOwnValues: whether some rows may have other values than constants in the columns that the lender lacks.
     /// - Returns: the rows that the lender shows from now on.
     package func moveRows(
         _ borrowed: BorrowedRows, from lenderID: OperatorID, to id: OperatorID, after epoch: Int64, hasOwnValues: Bool
