@@ -323,7 +323,8 @@ final class NumericSumState: AggregateState {
         return true
     }
 
-    /// Adds rows of weight 1 for as long as they have the scale of their slot's first part. Returns the first other row.
+    /// Adds rows of weight 1 for as long as they have the scale of their slot's first part. Returns the first other
+    /// row.
     private func addPlain(
         _ slots: UnsafeBufferPointer<Int32>, _ values: UnsafeBufferPointer<Decimal>, from first: Int
     ) -> Int {

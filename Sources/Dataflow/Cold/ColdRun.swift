@@ -21,7 +21,7 @@ package protocol ColdSource: Sendable {
 /// file:   blocks | each block's first hash: u64 | each block's first page, and the end: u32 | filter | footer
 /// block:  checksum: u32 | length: u32 | entries | zeros up to a multiple of 4096 bytes
 /// entry:  hash: u64 | length × 8 + flags: u16 | if it is long, weight: i64 and length: u32 | row
-/// footer: blocks | lines of the filter | keys | last hash | id | checksum of all behind the blocks | "dpcold01": all u64
+/// footer: blocks | filter lines | keys | last hash | id | checksum of all since the blocks | "dpcold01": all u64
 /// ```
 /// The flags are 1 for a reset, 2 for a weight of −1, and 4 for a long entry. Checksums are XXH3. A block's covers the
 /// rest of its pages, with the id plus its number as the seed. Numbers are little-endian.

@@ -66,11 +66,11 @@ extension Expression {
     }
 }
 
-/// Decides which steps of a plan can turn a row into a dead letter. Each such step costs a view a second evaluation, so this
-/// knows more functions than ``Expression/mayFail``, which the optimiser uses to keep the order of conditions.
+/// Decides which steps of a plan can turn a row into a dead letter. Each such step costs a view a second evaluation, so
+/// this knows more functions than ``Expression/mayFail``, which the optimiser uses to keep the order of conditions.
 ///
-/// A time that is rounded, or moved by a constant, fails only at the ends of its type's range. The true result would lie in no
-/// window and equal no other time, so such a row changes no other row.
+/// A time that is rounded, or moved by a constant, fails only at the ends of its type's range. The true result would
+/// lie in no window and equal no other time, so such a row changes no other row.
 extension Expression {
     /// Whether the values of a row can make the expression fail, or make it wait for a recorded function.
     package var dependsOnGoodValues: Bool {

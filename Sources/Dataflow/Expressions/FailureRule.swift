@@ -30,8 +30,8 @@ package struct FailureRule: Sendable {
 package typealias HoldingLetters = [RelationID: Set<FailureHold>]
 
 extension FailureHold {
-    /// The messages with which an aggregate or a window call fails. A dead letter does not name its step, so a value that
-    /// overflows in an expression with one of these messages also counts for ``results``.
+    /// The messages with which an aggregate or a window call fails. A dead letter does not name its step, so a value
+    /// that overflows in an expression with one of these messages also counts for ``results``.
     package static let resultMessages: [String] = [
         RowFailure.doubleOverflow.message, RowFailure.numericOverflow.message, "interval out of range",
         "argument of ntile must be greater than zero", "argument of nth_value must be greater than zero",
@@ -73,8 +73,8 @@ extension CatalogState {
 
     /// The dead letters of a materialized view, and of those that it reads, whose rows a new reader cannot find again.
     ///
-    /// A reader finds failed rows by computing the failing expressions once more from the tables. That misses the rows that an
-    /// operator fails by itself, and those whose records the retention has deleted.
+    /// A reader finds failed rows by computing the failing expressions once more from the tables. That misses the rows
+    /// that an operator fails by itself, and those whose records the retention has deleted.
     package func untracedFailures(of view: Relation) -> FailureHold? {
         guard view.kind == .materializedView else { return nil }
         var cuts: [OperatorID: Set<Relation.TrimPoint>] = [:]
@@ -87,7 +87,8 @@ extension CatalogState {
         }.widest
     }
 
-    /// The dead letters that an operator can make by itself, and not in an expression that a plan can compute once more.
+    /// The dead letters that an operator can make by itself, and not in an expression that a plan can compute once
+    /// more.
     func untracedFailures(in node: GraphNode) -> FailureHold? {
         let types: [DataType] = self.node(node.inputs.first)?.types ?? []
         switch node.kind {

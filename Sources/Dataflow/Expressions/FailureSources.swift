@@ -3,8 +3,8 @@
 // incomplete.
 
 extension CatalogState {
-    /// The relations whose failed rows can hold back results of a materialized view or a sink. That includes the relation itself,
-    /// and the views that it reads.
+    /// The relations whose failed rows can hold back results of a materialized view or a sink. That includes the
+    /// relation itself, and the views that it reads.
     package func failureSources(of relation: Relation) -> Set<RelationID> {
         guard let last: OperatorID = relation.node else { return [] }
         // For each operator, the relations in which its rows may have failed, and those that may have held them back.
@@ -22,7 +22,8 @@ extension CatalogState {
             if case .process(let process) = node.kind, process.stopsFailedKeys == true {
                 sources.formUnion(inputs[0].union([owners[node.id] ?? node.owner]))
             }
-            // Version 0.6.0 computed the failing arguments of window functions, and values beside row numbers, behind that step.
+            // Version 0.6.0 computed the failing arguments of window functions, and values beside row numbers, behind
+            // that step.
             if !own.isEmpty, followsNumbers(node) { sources.formUnion(own) }
             holding[node.id] = sources
         }

@@ -47,7 +47,8 @@ package enum KnownFault: CaseIterable, Sendable {
         }
     }
 
-    /// Whether the plan is right, and only the state that was built with it is wrong. Such state must not be used again.
+    /// Whether the plan is right, and only the state that was built with it is wrong. Such state must not be used
+    /// again.
     package var isInState: Bool { self == .joinWithoutOldPairs || self == .lookupAfterRestart }
 
     /// Whether the rows are right for as long as no row has failed.
@@ -106,8 +107,8 @@ extension StoredOperators {
         }
     }
 
-    /// Whether a sink reads one of its tables, but not all that it looks up by append time. A start then read the events up to
-    /// that sink's last batch before the rows that they look up.
+    /// Whether a sink reads one of its tables, but not all that it looks up by append time. A start then read the
+    /// events up to that sink's last batch before the rows that they look up.
     fileprivate var looksUpBesideSinkOfEvents: Bool {
         let lookedUp: Set<RelationID> = nodes.lookedUpTables
         guard !lookedUp.isEmpty else { return false }

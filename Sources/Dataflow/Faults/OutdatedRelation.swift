@@ -3,8 +3,8 @@ package struct OutdatedRelation: Sendable {
     package let relation: Relation
     package let faults: [KnownFault]
 
-    /// Whether its rows may be wrong now, so that answers must be marked as stale. Few tables with several versions have had
-    /// another key, so such a table is not marked before the driver has looked at its topic.
+    /// Whether its rows may be wrong now, so that answers must be marked as stale. Few tables with several versions
+    /// have had another key, so such a table is not marked before the driver has looked at its topic.
     package var isStale: Bool { relation.review.map { $0.isDormant != true } ?? (faults != [.returnedRows]) }
 
     /// Whether the rows may be wrong, and only a decision of the owner can change that.
@@ -43,7 +43,8 @@ extension CatalogState {
         return open.filter { $0.isOfTables != relation.isMaintained && $0.shows(in: plan) }
     }
 
-    /// The relations that show the signs of a corrected fault, in order of creation. Some may be versions that are inactive.
+    /// The relations that show the signs of a corrected fault, in order of creation. Some may be versions that are
+    /// inactive.
     package var outdated: [OutdatedRelation] {
         relations(with: .unreviewed).map { OutdatedRelation(relation: $0, faults: faults(of: $0)) }
             .filter { !$0.faults.isEmpty }

@@ -4,8 +4,8 @@
 extension StoredOperators {
     /// Whether a join may have only the solved form of a condition that did not hold for all values.
     ///
-    /// The plan has lost the written condition, so the statements must say whether there was a difference in it. A single
-    /// difference of times or of integers was solved correctly.
+    /// The plan has lost the written condition, so the statements must say whether there was a difference in it. A
+    /// single difference of times or of integers was solved correctly.
     var joinsBySolvedCondition: Bool {
         let hasCondition: Bool = nodes.contains { node in
             switch node.kind {

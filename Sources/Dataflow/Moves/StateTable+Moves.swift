@@ -33,7 +33,8 @@ extension StateTable {
         return keys != nil && placeInKey != nil
     }
 
-    /// Notes the parts of more keys. Returns how many slots it has read, which is fewer than `keysMax` once all are known.
+    /// Notes the parts of more keys. Returns how many slots it has read, which is fewer than `keysMax` once all are
+    /// known.
     package func findParts(keysMax: Int) -> Int {
         guard hasVNodeInKey, let keys else { return 0 }
         let range = keys.parts.end..<keys.parts.end + Int32(min(keysMax, Int(keys.slotEnd - keys.parts.end)))
@@ -68,7 +69,8 @@ extension StateTable {
 
     /// Removes keys that another worker has got.
     ///
-    /// - Parameter vnodes: set if all keys of these go before the next snapshot. That then names the vnodes, and not each key.
+    /// - Parameter vnodes: set if all keys of these go before the next snapshot. That then names the vnodes, and not
+    ///   each key.
     func remove(_ slots: [Int32], of vnodes: [Int]? = nil) {
         if let vnodes, let keys, isKeyedByColumns, !keys.isReferredTo {
             keys.leave(slots, vnodes: vnodes)

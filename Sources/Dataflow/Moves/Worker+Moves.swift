@@ -60,8 +60,8 @@ extension Worker {
         for id in ids { work(on: id) { nodes[id]?.operation.flush { _ in } } }
     }
 
-    /// A partial aggregate has groups for whole vnodes, which move with their last parts. So while a vnode is split, one
-    /// more exchange takes the taker's rows back to these groups. Returns those exchanges.
+    /// A partial aggregate has groups for whole vnodes, which move with their last parts. So while a vnode is split,
+    /// one more exchange takes the taker's rows back to these groups. Returns those exchanges.
     private func updateDetours() -> Set<OperatorID> {
         var all: [Node] = []
         var detours: Set<OperatorID> = []

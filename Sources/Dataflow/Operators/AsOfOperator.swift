@@ -119,8 +119,8 @@ final class AsOfOperator: Operator {
         }
     }
 
-    /// A key's last version before this append time, or at that time and of a transaction up to `commit`. The versions of one
-    /// append lie in the order of their transactions, which the column `numbers` has.
+    /// A key's last version before this append time, or at that time and of a transaction up to `commit`. The versions
+    /// of one append lie in the order of their transactions, which the column `numbers` has.
     private func version(in slot: Int32, at time: Int64, upTo commit: Int32, _ numbers: Int) -> Entry? {
         let store: RowStore = right.rows.store
         let end: Int = right.rows.lists.search(slot) { entry in

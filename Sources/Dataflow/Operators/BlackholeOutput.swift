@@ -13,7 +13,8 @@ internal import CXXHash
 /// - numeric 16 for the mantissa and 4 for the scale; a wide one has its block, as ``WideDecimal`` describes it,
 /// - interval 4 (months), 4 (days) and 8 (microseconds),
 /// - uuid 8 for its upper and 8 for its lower half,
-/// - text and character their UTF-8, bytea its bytes, jsonb, arrays and ranges as ``JSONB``, ``ArrayBytes`` and ``RangeBytes`` describe them,
+/// - text and character their UTF-8, bytea its bytes, jsonb, arrays and ranges as ``JSONB``, ``ArrayBytes`` and
+///   ``RangeBytes`` describe them,
 /// - NULL the single byte 0xFF, which no text is.
 package final class BlackholeOutput: RowOutput {
     /// The sum of the weights.

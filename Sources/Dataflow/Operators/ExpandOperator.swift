@@ -113,7 +113,8 @@ final class ExpandOperator: Operator {
         return copy(delta, to: plan.inputs, beside: made, emit)
     }
 
-    /// Emits only the rows that have failed, with NULLs. Returns how many rows the functions have made, which sizes the next step.
+    /// Emits only the rows that have failed, with NULLs. Returns how many rows the functions have made, which sizes the
+    /// next step.
     private func emitAlone(
         _ failures: [RowError], of delta: Delta, _ results: [TableFunction.Rows], _ emit: (Delta) -> Void
     ) -> Int {

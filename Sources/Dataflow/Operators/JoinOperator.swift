@@ -122,7 +122,8 @@ final class JoinOperator: Operator {
         }
     }
 
-    /// Counts rows of the right side. Emits the table's rows whose keys get their first partner, or lose their last one.
+    /// Counts rows of the right side. Emits the table's rows whose keys get their first partner, or lose their last
+    /// one.
     private func count(_ rows: Delta, showing table: TableLookup, _ emit: (Delta) -> Void) {
         var crossing: [Int32] = []
         var signs: [Int64] = []

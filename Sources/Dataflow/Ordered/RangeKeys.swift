@@ -39,7 +39,8 @@ enum RangeKeys {
         [.uint8, .int16, .int32, .int64, .float32, .float64].contains(type.storage)
     }
 
-    /// The number of each row; for NULL it has no meaning. Texts that begin with `prefix` are told apart by what follows.
+    /// The number of each row; for NULL it has no meaning. Texts that begin with `prefix` are told apart by what
+    /// follows.
     static func encode(_ column: Column, prefix: [UInt8] = []) -> ContiguousArray<Int64> {
         ContiguousArray(unsafeUninitializedCapacity: column.count) { places, count in
             encode(column, prefix: prefix, into: places)

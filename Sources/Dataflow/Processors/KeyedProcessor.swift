@@ -32,7 +32,8 @@ package struct ProcessorAnswer {
         /// The index among all rows of the call, or nil for a timer.
         package var row: Int?
         package var reason: RowFailure
-        /// The earliest time of a result that could be different without the failure. nil if it changes no other result.
+        /// The earliest time of a result that could be different without the failure. nil if it changes no other
+        /// result.
         package var firstEffect: Int64?
 
         package init(key: Int, time: Int64, row: Int?, reason: RowFailure) {

@@ -14,7 +14,8 @@ final class ProcessOperator: Operator {
     private var cold: ColdKeyStates?
     /// The keys that have stopped at a failure. nil if keys go on after a failure.
     private let stopped: StoppedKeys?
-    /// Results that a failure of the same time may still hold back, because their key has further rows or timers to take.
+    /// Results that a failure of the same time may still hold back, because their key has further rows or timers to
+    /// take.
     private var undecided: [Delta] = []
     /// All rows of a query. They are held until its end, because some may still be retracted.
     private var unsettled: (rows: [Delta], bytes: Int) = ([], 0)

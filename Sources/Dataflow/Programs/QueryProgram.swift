@@ -126,8 +126,8 @@ package final class QueryProgram: Sendable {
         return needed
     }
 
-    /// The ordinary path refuses a query, or adds a notice, if it could take a view's failed rows for absent. A run declines
-    /// in all these cases.
+    /// The ordinary path refuses a query, or adds a notice, if it could take a view's failed rows for absent. A run
+    /// declines in all these cases.
     private static func failureSources(of read: [RelationID], in plan: QueryPlan, _ catalog: CatalogState)
         -> (always: [RelationID], ifEmpty: [RelationID])
     {

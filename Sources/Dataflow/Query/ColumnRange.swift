@@ -59,7 +59,8 @@ package struct ColumnRange: Sendable {
     }
 }
 
-/// A comparison of several columns at once, as in `(a, b) > (1, 2)`. A later field counts only if the earlier ones are equal.
+/// A comparison of several columns at once, as in `(a, b) > (1, 2)`. A later field counts only if the earlier ones are
+/// equal.
 struct RowBound: Sendable {
     struct ComparedColumn: Sendable {
         var column: Int

@@ -1,7 +1,7 @@
 /// An external merge sort, for an answer that exceeds the memory of queries.
 ///
-/// ``add(_:isCancelled:)`` writes sorted runs to a file. ``merge(hold:_:)`` then holds two batches of each run, and passes on
-/// the rows in the same order as ``SortedRows`` would give them.
+/// ``add(_:isCancelled:)`` writes sorted runs to a file. ``merge(hold:_:)`` then holds two batches of each run, and
+/// passes on the rows in the same order as ``SortedRows`` would give them.
 final class DiskSort {
     /// The size of the rows that are sorted in memory at a time.
     let runBytes: Int

@@ -10,8 +10,8 @@ struct ValueInterval {
     var boundCount: Int { (low == nil ? 0 : 1) + (high == nil ? 0 : 1) }
 }
 
-/// Items with intervals of one column's values. It is a treap in the order of the lower bounds, whose nodes know the highest
-/// upper bound below them.
+/// Items with intervals of one column's values. It is a treap in the order of the lower bounds, whose nodes know the
+/// highest upper bound below them.
 struct IntervalTree<Item: AnyObject> {
     private final class IntervalNode {
         let item: Item

@@ -1,8 +1,8 @@
 /// Finds the relations of a query in which a missing row, such as one that has failed, would make other rows of the
 /// answer wrong.
 package struct MissingRowEffects {
-    /// The relations in which a missing row can let a wrong row through: the query shows rows that have no partner there, or
-    /// tests an aggregate of them, as `HAVING` and `EXCEPT` do.
+    /// The relations in which a missing row can let a wrong row through: the query shows rows that have no partner
+    /// there, or tests an aggregate of them, as `HAVING` and `EXCEPT` do.
     package private(set) var negated: Set<RelationID> = []
     /// The relations whose rows the query aggregates or ranks.
     package private(set) var counted: Set<RelationID> = []

@@ -18,7 +18,8 @@ extension QueryFragment {
         }
     }
 
-    /// One fragment for each operand of an OR, if only the operands name values of columns, as in `owner = 1 OR guest = 1`.
+    /// One fragment for each operand of an OR, if only the operands name values of columns, as in `owner = 1 OR guest =
+    /// 1`.
     private var alternatives: [QueryFragment] {
         guard nodes.count > 1, case .filter(let condition) = nodes[1].kind else { return [self] }
         let all: [Expression] = if case .and(let operands) = condition { operands } else { [condition] }

@@ -43,8 +43,8 @@ package protocol RowPages: Sendable {
 package struct QueryRunner {
     /// The most rows that an answer may have before LIMIT; more gives error 54000.
     package static let rowsMax = 50_000_000
-    /// The most memory that a query's operators and its answer before LIMIT may take. More gives error 53200, unless the answer
-    /// can go to disk.
+    /// The most memory that a query's operators and its answer before LIMIT may take. More gives error 53200, unless
+    /// the answer can go to disk.
     package static let memoryMax = 2 << 30
     /// How many batches to pass on between two checks of the memory.
     private static let batchesPerLook = 64
@@ -52,10 +52,10 @@ package struct QueryRunner {
     /// Gives further rows of a relation, and may wait for them. nil after the last.
     package typealias MoreRows = (RelationID) throws(QueryError) -> [Delta]?
 
-    /// `scans` and `more` have the rows of each relation that the plan scans, all of one epoch. A row error becomes the query's
-    /// error. `hold` is told how much memory the query takes, and may end it. `observe` gets the statistics of the
-    /// operators, timed by `clock` in nanoseconds. However the query ends, it keeps no memory. With a `disk`, an answer
-    /// that `hold` refuses is sorted there.
+    /// `scans` and `more` have the rows of each relation that the plan scans, all of one epoch. A row error becomes the
+    /// query's error. `hold` is told how much memory the query takes, and may end it. `observe` gets the statistics of
+    /// the operators, timed by `clock` in nanoseconds. However the query ends, it keeps no memory. With a `disk`, an
+    /// answer that `hold` refuses is sorted there.
     package static func run(
         _ plan: QueryPlan, scans: [RelationID: [Delta]], more: MoreRows? = nil, disk: ColdDisk? = nil,
         hold: (Int) -> QueryError? = { tooMuchMemory($0, limit: memoryMax) },
@@ -167,7 +167,8 @@ package struct QueryRunner {
 
     /// Sorts the rows in memory, and makes the answer. `hold` is told the size of the answer while it grows.
     ///
-    /// Rows that have many copies may fit into memory although their answer does not. With a `disk`, that answer goes there.
+    /// Rows that have many copies may fit into memory although their answer does not. With a `disk`, that answer goes
+    /// there.
     static func arrange(
         _ deltas: [Delta], _ plan: QueryPlan, disk: ColdDisk? = nil, _ isCancelled: () -> Bool,
         hold: (Int) -> QueryError?

@@ -15,7 +15,8 @@ package struct RowByRowQuery: Sendable {
     /// nil if the query is of another kind.
     ///
     /// - Parameter allowsAnyPart: whether sub-queries may join columns to the rows, and read whole relations. Otherwise
-    ///   they must only test the rows, and name values. A join with a large relation is cheaper as a query that runs again.
+    ///   they must only test the rows, and name values. A join with a large relation is cheaper as a query that runs
+    /// again.
     package init?(_ whole: QueryPlan, over relation: RelationID, allowsAnyPart: Bool) {
         guard whole.limit == nil, whole.offset == 0, whole.recursions?.isEmpty != false, whole.readsSystem != true,
             whole.isPlain

@@ -44,7 +44,8 @@ package struct SortedRows {
         self.order = order
     }
 
-    /// The memory of a key's column. Comparing through it takes no reference to the column, which would cost more than the comparison.
+    /// The memory of a key's column. Comparing through it takes no reference to the column, which would cost more than
+    /// the comparison.
     private struct KeyValues {
         private enum Layout { case int32, int64, text, other }
 
@@ -94,8 +95,9 @@ package struct SortedRows {
         }
     }
 
-    /// For each row, `width` numbers that sort as its first keys do, and are quicker to compare. They stand for the keys up to
-    /// the first one that has a NULL, or other values than whole numbers and times. The order of arrival has only such keys.
+    /// For each row, `width` numbers that sort as its first keys do, and are quicker to compare. They stand for the
+    /// keys up to the first one that has a NULL, or other values than whole numbers and times. The order of arrival has
+    /// only such keys.
     private static func ranks(of columns: [Column], by keys: ArraySlice<SortKey>) -> (ranks: [Int64], width: Int) {
         let plain: ArraySlice<SortKey> = keys.prefix {
             columns[$0.column].validity == nil && [.int32, .int64].contains(columns[$0.column].type.storage)

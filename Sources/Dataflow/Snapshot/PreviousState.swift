@@ -158,7 +158,8 @@ extension StateTable {
 }
 
 extension [GraphNode] {
-    /// The columns whose vnode says which worker has a row of this node. nil if there are none. All nodes that feed it must be here.
+    /// The columns whose vnode says which worker has a row of this node. nil if there are none. All nodes that feed it
+    /// must be here.
     package func columnsThatPlace(rowsOf id: OperatorID) -> [Int]? {
         var places = RowDistribution()
         for node in self { places.add(node) }

@@ -136,7 +136,8 @@ package struct StateMove: Sendable, Equatable {
     /// The nodes whose state cannot move. The relations that read them must begin anew.
     package private(set) var bound: Set<OperatorID> = []
 
-    /// Whether spreading one of these nodes moves the rows that another one gets. The changes of sinks may lie anywhere.
+    /// Whether spreading one of these nodes moves the rows that another one gets. The changes of sinks may lie
+    /// anywhere.
     package static func isNested(_ spread: Set<OperatorID>, in nodes: [GraphNode]) -> Bool {
         var behind: Set<OperatorID> = []
         for node in nodes where !node.kind.isExchange {

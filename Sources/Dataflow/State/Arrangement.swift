@@ -174,9 +174,9 @@ final class Arrangement {
         keys.encoder.encode(key, of: delta, into: encoded)
     }
 
-    /// Finds the stored rows for each row of a batch, whose keys the other side has just encoded. Calls `body` with pairs
-    /// (row of the batch, stored row) and the stored rows' weights, at most ``Delta/rowsMax`` at a time. Pairs that the
-    /// join's inequalities rule out may be missing.
+    /// Finds the stored rows for each row of a batch, whose keys the other side has just encoded. Calls `body` with
+    /// pairs (row of the batch, stored row) and the stored rows' weights, at most ``Delta/rowsMax`` at a time. Pairs
+    /// that the join's inequalities rule out may be missing.
     func match(
         _ batch: Delta, of side: Arrangement, until stop: StopFlag?,
         _ body: (UnsafeBufferPointer<Int32>, UnsafeBufferPointer<Int32>, UnsafeBufferPointer<Int64>) -> Void

@@ -14,10 +14,11 @@ struct PreviousColumns {
     }
 }
 
-/// The rows of a table with a key, as another version of that table shows them. That version, the borrower, stores none of them.
+/// The rows of a table with a key, as another version of that table shows them. That version, the borrower, stores none
+/// of them.
 ///
-/// A column that only the borrower has is a constant, except in rows whose records have a field for it. To know these values,
-/// the borrower's own operator takes all records from the first one on that may have such a field.
+/// A column that only the borrower has is a constant, except in rows whose records have a field for it. To know these
+/// values, the borrower's own operator takes all records from the first one on that may have such a field.
 // SAFETY: it goes only between shards on one thread.
 package final class BorrowedRows: ShardRows, @unchecked Sendable {
     let own: TableRows
@@ -120,8 +121,8 @@ package final class BorrowedRows: ShardRows, @unchecked Sendable {
 
     /// Between two epochs: the present rows of all keys that the borrower's own operator has.
     ///
-    /// - Throws: if that operator has passed over a record that the lender has taken. It knows only the later records of each key, so
-    ///   it can misjudge a record that is valid only on top of a certain earlier one.
+    /// - Throws: if that operator has passed over a record that the lender has taken. It knows only the later records
+    ///   of each key, so it can misjudge a record that is valid only on top of a certain earlier one.
     func rowsWithOwnValues() throws(GraphError) -> [Delta] {
         let now: Int64 = .max - 1
         var all: [Delta] = []

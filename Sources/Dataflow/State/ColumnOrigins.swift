@@ -74,7 +74,8 @@ package struct ColumnOrigins: Hashable, Sendable, Codable {
         ColumnOrigins(checked: later.values.map(substituted(in:)))
     }
 
-    /// The way back to the other version, which has these types. It reads this version's columns, followed by the unused ones.
+    /// The way back to the other version, which has these types. It reads this version's columns, followed by the
+    /// unused ones.
     package func inverse(to types: [DataType]) -> ColumnOrigins {
         let order: [Int?] = values.indices.map(origin(of:)) + unused(among: types.count)
         return ColumnOrigins(

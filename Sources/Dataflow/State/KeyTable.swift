@@ -69,8 +69,8 @@ package final class KeyTable {
     private var changeMark: UInt32 = 1
     /// Changes up to this number are those of the snapshot that is being written; 0 if none is.
     private var snapshotMark: UInt32 = 0
-    /// For each page of ``entries``, the mark of its last change. So a snapshot does not read the other pages, which may
-    /// be on disk.
+    /// For each page of ``entries``, the mark of its last change. So a snapshot does not read the other pages, which
+    /// may be on disk.
     private(set) var pageMarks = StateArray<UInt32>()
     /// The last mark that the newest snapshot covers, and the first one that those before it do not.
     private var (savedMark, firstUnsavedMark): (UInt32, UInt32) = (0, 0)
@@ -424,7 +424,8 @@ package final class KeyTable {
         }
     }
 
-    /// Small batches share the columns that nobody reads, because making one costs as much as decoding one. nil for a large batch.
+    /// Small batches share the columns that nobody reads, because making one costs as much as decoding one. nil for a
+    /// large batch.
     private func unreadColumn(_ index: Int, count: Int) -> Column? {
         guard count <= 32 else { return nil }
         if unreadColumns.isEmpty { unreadColumns = encoder.types.map { UnreadColumn($0) } }

@@ -7,8 +7,8 @@ package enum ProcessMemory {
     /// The memory that a worker's heap keeps for its next batches.
     private static let reservedBytes = 48 << 20
 
-    /// Runs `body` with spare memory reserved in the calling thread's heap, so that its batches need no new pages from
-    /// the kernel. That memory goes back to the kernel only through ``giveBackFree()``.
+    /// Runs `body` with spare memory reserved in the calling thread's heap, so that its batches reuse pages instead of
+    /// asking the kernel. That memory goes back to the kernel only through ``giveBackFree()``.
     package static func reserving(_ body: () -> Void) {
         StateMemory.tune()
         let end = memory_reserve(reservedBytes)

@@ -17,7 +17,8 @@ package protocol ShardRows: AnyObject {
     /// Set once the rows have moved to disk. This object then also has their indexes.
     var cold: ColdRows? { get }
 
-    /// The rows of some slots. Columns that are not `needed` may lack values, and rows that `prefilter` refuses may be left out.
+    /// The rows of some slots. Columns that are not `needed` may lack values, and rows that `prefilter` refuses may be
+    /// left out.
     func rows(asOf epoch: Int64, slots: Range<Int32>, needed: Set<Int>?, prefilter: RowPrefilter) -> [Delta]
 
     /// The rows that have one of these keys, and maybe others. No key may come twice.

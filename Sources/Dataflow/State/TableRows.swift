@@ -76,8 +76,8 @@ package final class TableRows: ShardRows {
         (next.reader, cold) = (self, ColdRows(next.stores[0], types: types, past: past))
     }
 
-    /// Goes on with an operator that has taken the rows of another version of the table. Earlier epochs stay readable, and so do
-    /// the indexes whose columns keep their places. The other version has no rows afterwards.
+    /// Goes on with an operator that has taken the rows of another version of the table. Earlier epochs stay readable,
+    /// and so do the indexes whose columns keep their places. The other version has no rows afterwards.
     func follow(_ next: UpsertOperator, after other: TableRows, _ origins: ColumnOrigins) {
         follow(UpsertOperator(key: key, types: types))
         swap(&visibilities, &other.visibilities)

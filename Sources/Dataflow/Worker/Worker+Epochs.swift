@@ -11,7 +11,8 @@ extension Worker {
     /// Begins an epoch. All workers must be given the same.
     ///
     /// - Parameters:
-    ///   - watermarks: those of the tables at the end of the last epoch, in microseconds. A table without one is left out.
+    ///   - watermarks: those of the tables at the end of the last epoch, in microseconds. A table without one is left
+    ///     out.
     ///   - clock: the last tick below this epoch's frontier, if there is any.
     ///   - changed: only these nodes get rows by a push or a seed. nil for any.
     package func beginEpoch(watermarks: [RelationID: Int64], clock: Int64? = nil, changed: Set<OperatorID>? = nil) {
@@ -61,8 +62,8 @@ extension Worker {
     /// Makes these nodes take part in the next epoch, even if no row reaches them.
     package func wake(_ ids: [OperatorID]) { triggers.due += ids.compactMap { nodes[$0] } }
 
-    /// In this epoch, several workers push the records of one partition of a table with a key. So its exchanges wait for
-    /// all batches, and pass them on in the order of their offsets, which this column has.
+    /// In this epoch, several workers push the records of one partition of a table with a key. So its exchanges wait
+    /// for all batches, and pass them on in the order of their offsets, which this column has.
     package func restoreOrder(behind source: OperatorID, by column: Int) {
         for node in nodes[source]?.consumers.map(\.node) ?? [] {
             if node.operation is RecordsOperator { restoreOrder(behind: node.id, by: column) }
@@ -93,8 +94,8 @@ extension Worker {
 
     /// All rows of the epoch's sources have been pushed.
     ///
-    /// - Parameter watermarks: gives, for each table that this worker reads, the least watermark of its partitions here.
-    ///   That is `Int64.min` if one has none. It is only asked if a node needs it.
+    /// - Parameter watermarks: gives, for each table that this worker reads, the least watermark of its partitions
+    ///   here. That is `Int64.min` if one has none. It is only asked if a node needs it.
     package func finishSources(watermarks: () -> [RelationID: Int64] = { [:] }) {
         guard case .reading(let meets) = phase else { preconditionFailure("finishSources is called once an epoch") }
         phase = .flushing

@@ -5,7 +5,8 @@ extension Worker {
     /// Between two epochs: newly installed operators take the place of their equivalents, which must be removed next.
     ///
     /// - Parameters:
-    ///   - equivalents: for each new operator with state, the running one that does the same. Pairs of views are left to their shards.
+    ///   - equivalents: for each new operator with state, the running one that does the same. Pairs of views are left
+    ///     to their shards.
     ///   - reshapings: see ``EquivalenceTerms/Reshaping/columns``, by new operator.
     ///   - tables: for each table that only the equivalents read, the version that the new operators read.
     ///   - owners: the relations of all new operators.

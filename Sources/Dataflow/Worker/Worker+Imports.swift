@@ -116,7 +116,8 @@ extension Worker {
         return imported
     }
 
-    /// The rows of a stand-in lie where those of its original do in another dataflow. Call it before the nodes are installed.
+    /// The rows of a stand-in lie where those of its original do in another dataflow. Call it before the nodes are
+    /// installed.
     package func place(_ standIn: OperatorID, like node: OperatorID, port: Int?, of other: Worker) {
         givenPlaces[standIn] = other.places[port.flatMap { other.nodes[node]?.spec.inputs[$0] } ?? node]
         knownPlaces = nil

@@ -71,8 +71,8 @@ extension Worker {
         if let clock { working?.since = clock() }
     }
 
-    /// Nanoseconds that were spent in this epoch on the rows of each relation; what several share counts for each. The call that runs counts up
-    /// to its last interruption.
+    /// Nanoseconds that were spent in this epoch on the rows of each relation; what several share counts for each. The
+    /// call that runs counts up to its last interruption.
     package var timeByRelation: [RelationID: Int64] { timeByRelation { _ in true } }
 
     /// Like ``timeByRelation``, but without the operators that other relations need too, because these keep running if

@@ -21,7 +21,8 @@ extension Worker {
     }
 
     /// Before the state is restored: takes over the operators of a former worker that `undo` can take back to the
-    /// snapshot. That worker may have stopped within an epoch, but not within a batch. Returns the names of their tables.
+    /// snapshot. That worker may have stopped within an epoch, but not within a batch. Returns the names of their
+    /// tables.
     package func inherit(_ former: Worker, _ undo: StateUndo) -> Set<String> {
         let (places, own) = (places, ownVNodes)
         var operators: [OperatorID: Operator] = [:]

@@ -47,8 +47,8 @@ package final class Worker {
     let stop = StopFlag()
     let kept = BufferPool()
     let large: LargeBuffers
-    /// Called before the batches that operators get and between the parts of long work. It may give relations up or ``end()`` the work, but
-    /// not change the graph.
+    /// Called before the batches that operators get and between the parts of long work. It may give relations up or
+    /// ``end()`` the work, but not change the graph.
     package var pause: (() -> Void)? {
         get { stop.pause }
         set { stop.pause = newValue }
@@ -70,7 +70,8 @@ package final class Worker {
     package var activity: WorkerActivity?
     /// Before this time, small batches need no ``pause``.
     var pausesAt: Int64 = .min
-    /// Whether semi and anti joins may look up their left rows in tables. Release 0.6.0 expects these rows in snapshots and moves.
+    /// Whether semi and anti joins may look up their left rows in tables. Release 0.6.0 expects these rows in snapshots
+    /// and moves.
     ///
     /// Once a worker has operators, it may only go from false to true, between two epochs.
     package var looksUpCountedRows: Bool = true {
