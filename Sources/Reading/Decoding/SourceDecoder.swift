@@ -119,8 +119,7 @@ package final class SourceDecoder {
         }
     }
 
-    /// Notes the offsets at which this version of the table has begun or ceased to serve. They lie after the records
-    /// that were decoded so far.
+    /// Notes where this version of the table began or ceased to serve, after the records decoded so far.
     package func catchUp(withBorders borders: [[Int: Int64]]) {
         givenFields.merge(unknownFieldsOfSchemaVersions, uniquingKeysWith: +)
         schema.catchUp(withBorders: borders)
@@ -143,8 +142,7 @@ package final class SourceDecoder {
         countedFieldsOfSchemaVersions = fields
         return fields
     }
-    /// Caches the unknown fields of old schema versions, because each epoch asks for them. It is reset to nil when a
-    /// record of such a version is parsed.
+    /// A cache, because each epoch asks for these fields. Parsing a record of an old schema version resets it.
     private var countedFieldsOfSchemaVersions: [String: Int64]?
     /// The unknown fields of the records whose values the decoder was given, and so did not parse itself.
     private var givenFields: [String: Int64] = [:]

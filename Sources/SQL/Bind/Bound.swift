@@ -8,7 +8,8 @@ struct Bound {
     /// A quoted string or NULL without a type. It takes the type that is needed in its place.
     var isUnknown = false
     var location: Int
-    /// The enum or the type of full-text search that its texts stand for.
+    /// The type that the value really has if plans hold it as a plainer one, such as an enum, an address or a row that
+    /// is held as text. The binder calls these *own types*.
     var ownType: TypeModifier?
 
     /// nil for an unknown literal.

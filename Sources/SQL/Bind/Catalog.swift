@@ -1,15 +1,17 @@
 package import Dataflow
 
-/// What one statement is bound against: the replicated state, what its client may see of that, and how it is compiled.
+/// The context in which one statement is bound: the cluster's definitions (`CatalogState`), the rights and the search
+/// path of the client, and the options that steer the compiler. The binder looks up every name through it.
 @dynamicMemberLookup
 package struct Catalog: CatalogView, Equatable {
     @Indirect package var state: CatalogState
-    /// What is known of a relation's rows.
+    /// Returns statistics about a relation's rows, if any are known.
     package var statistics: (@Sendable (RelationID) -> RowStatistics?)?
     /// Whether a new version only gets a new plan.
     package var replans: Bool = false
 
-    /// Says why the client who is binding a statement may not use a relation so. nil if the client may do everything.
+    /// Returns why the client may not use a relation in the given way, or nil if it may. The function itself is nil if
+    /// the client may do everything.
     package var refusal: (@Sendable (Use, RelationID) -> String?)?
     /// What that client's queries may read of a relation that it may not read whole. nil if there is no such part.
     package var restriction: (@Sendable (RelationID) -> Restriction?)?
@@ -29,9 +31,9 @@ package struct Catalog: CatalogView, Equatable {
 
     /// The relation of which a new version is compiled.
     package var replaced: RelationID?
-    /// The state before its release, in which the old versions still have their names.
+    /// The state before the release that is being compiled, in which the old versions still have their names.
     @Indirect package var beforeRelease: CatalogState?
-    /// Whether that version calls the same versions of plug-ins' functions, and not the newest.
+    /// Whether the new version calls the same versions of plug-ins' functions as the old one, and not the newest.
     package var keepsPlugins: Bool = false
     /// How the columns of a table's new version come from the old ones. nil to find that out from their names.
     package var columnChanges: ColumnChanges?
@@ -47,11 +49,11 @@ package struct Catalog: CatalogView, Equatable {
     package var sharing: Sharing = .ordinary
 
     package enum Sharing: Sendable {
-        /// Operators that a replay gives again.
+        /// The view shares the operators whose state a replay would give again.
         case ordinary
-        /// All equal operators, and it is built from their state.
+        /// The view shares all equal operators, and is built from their state.
         case withState
-        /// Nothing: all is computed again.
+        /// The view shares nothing, and computes everything again.
         case nothing
     }
 
@@ -65,7 +67,7 @@ package struct Catalog: CatalogView, Equatable {
 
     package enum Use: Sendable { case see, read, readDeadLetters, write, call, history }
 
-    /// Copies of it share the memory of their other properties.
+    /// New catalogs are copies of this one, so that they share the memory of their default properties.
     private static let empty = Catalog()
 
     package init() { state = CatalogState() }

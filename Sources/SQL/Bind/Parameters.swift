@@ -1,10 +1,12 @@
 package import Dataflow
 internal import Synchronization
 
-/// `$1` and so on, for one binding of a statement. It finds their types, and notes what the plan has made of them.
+/// Tracks the parameters (`$1` and so on) of a prepared statement while it is bound. It deduces their types, and notes
+/// whether the plan depends on their values, so that a plan can be reused.
 ///
-/// A parameter stays in the plan as a call without operands, so the plan serves all values. Only where the planner needs
-/// a constant, as after the LIMIT of a sub-query, is the value used. The plan then holds as long as that parameter has this value.
+/// A parameter stays in the plan as a call without operands, so the plan serves all values. Only where the planner
+/// needs a constant, as after the LIMIT of a sub-query, is the value used. The plan then holds as long as that
+/// parameter has this value.
 package final class Parameters: Sendable {
     @TaskLocal static var current: Parameters?
 
@@ -129,7 +131,7 @@ package final class Parameters: Sendable {
         }
     }
 
-    /// A parameter without a type stands where this one is needed. The first such place decides.
+    /// Notes that an untyped parameter stands where a value of `type` is needed. The first such place decides its type.
     func deduce(_ index: Int, at location: Int, as type: DataType, _ modifier: TypeModifier?) -> Expression {
         state.withLock { state in
             state.open[location] = nil
@@ -143,7 +145,7 @@ package final class Parameters: Sendable {
             TypeLabel(modifier: modifier).ownType, to: .parameter(index, type: type), isExplicit: false)
     }
 
-    /// The same for a cast to a type of PostgreSQL's catalogue, such as `oid`.
+    /// Deduces a parameter's type from a cast to a type of PostgreSQL's catalogue, such as `oid`.
     func deduce(_ index: Int, as alias: PostgresType, isArray: Bool) {
         var column: ColumnSchema = ColumnSchema(name: "", type: isArray ? .array(of: alias.type) : alias.type)
         column.alias = alias.oid

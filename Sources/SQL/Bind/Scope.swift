@@ -1,6 +1,7 @@
 internal import Dataflow
 
-/// The columns that names can refer to. They come from the elements of FROM, in the order of the plan's output.
+/// The columns that names in an expression can refer to while it is bound. They come from the elements of FROM, in the
+/// order of the plan's output, so finding a name also gives the column's number in the plan.
 struct Scope {
     struct Column {
         /// The alias or name of its element. nil if there is none.

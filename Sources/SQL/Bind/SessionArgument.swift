@@ -1,6 +1,7 @@
 package import Dataflow
 
-/// A value that a plan takes from the session for each run, as it takes `$1` from the client.
+/// A value that a cached plan takes from the session for each run, such as the user or the clock, as it takes `$1` from
+/// the client. Turning these values into parameters lets one plan serve all sessions.
 package enum SessionArgument: Hashable, Sendable {
     /// `current_user` and `session_user` in a policy.
     case user, login

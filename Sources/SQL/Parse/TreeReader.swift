@@ -1,14 +1,16 @@
 internal import CPgQuery
 internal import Dataflow
 
-/// Converts libpg_query's parse tree to the compiler's own syntax. It refuses unsupported parts by name.
+/// Converts the parse tree of libpg_query (PostgreSQL's parser, in C) into the compiler's own syntax types, so that the
+/// binder never sees C structures. Unsupported constructs are refused with an error that names them. This file reads
+/// expressions, names and types. The extensions in neighbouring files read queries and statements.
 struct TreeReader {
     typealias Node = UnsafeMutablePointer<PgQuery__Node>
 
     /// The values for `$1` and so on. Without them, the parameters stay.
     private let arguments: [String?]?
     private var depth = 0
-    /// At the first token of the tree, for the clauses that it lacks.
+    /// A parser at the tree's first token. It reads the clauses that PostgreSQL's grammar lacks.
     var parser: StatementParser?
     var longNames: LongNames?
     var lists: ConstantLists?
@@ -54,7 +56,7 @@ struct TreeReader {
         return words.map { spelled[$0] ?? $0 }.joined(separator: " ").uppercased()
     }
 
-    /// Counts the levels of the tree.
+    /// Runs `body` one level deeper in the tree, and fails if the tree is nested too deeply.
     mutating func descend<Result>(
         _ location: Int, _ body: (inout TreeReader) throws(Failure) -> Result
     ) throws(Failure) -> Result {

@@ -1,6 +1,8 @@
 internal import Dataflow
 
-/// Names that come as values, outside of a statement.
+// Parses the names of relations and types that arrive as text values, and not as part of a statement. They follow SQL's
+// rules for quotes and letter case.
+
 extension SQLText {
     /// A name as a person types it: in quotes it stays as it is, otherwise it becomes lower case. nil if the text is
     /// not a single name.

@@ -1,6 +1,7 @@
 internal import Dataflow
 
-/// The SQL names of aggregates, with their arguments and results.
+/// Maps the SQL names of the built-in aggregates to their functions, and lists the argument and result types of each.
+/// The binder uses it to recognize an aggregate call and to choose its signature.
 enum AggregateNames {
     /// Names that differ from the raw values of ``AggregateCall/Function``.
     private static let others: [String: AggregateCall.Function] = [

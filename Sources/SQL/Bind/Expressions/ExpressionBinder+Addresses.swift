@@ -1,5 +1,9 @@
 internal import Dataflow
 
+// Binds the operators and functions of the network address types `inet` and `cidr`. Plans hold addresses as text, so
+// ordinary overload resolution cannot tell them from other texts. The binder matches their signatures here, and calls
+// the `NetworkFunctions`.
+
 /// An operator or a function of `inet` and `cidr`. Its first operand is an address.
 private struct AddressSignature {
     let function: String
@@ -107,7 +111,8 @@ extension ExpressionBinder {
 }
 
 extension Bound {
-    /// For a cast. An address becomes a text with its length, and a `cidr` without its host.
+    /// Prepares an `inet` for a cast to another type. As a text it shows the length of its mask, and as a `cidr` it
+    /// loses its host part. Other values stay as they are.
     func leavingAddress(for target: TypeModifier?) -> Bound {
         guard ownType == .inet, target != .inet else { return self }
         return Bound(

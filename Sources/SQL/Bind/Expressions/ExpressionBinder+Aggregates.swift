@@ -1,6 +1,9 @@
 internal import Dataflow
 
-/// Aggregates in a SELECT list, and over the frames of windows.
+// Binds calls of aggregate functions, with DISTINCT, FILTER, ORDER BY and WITHIN GROUP, and `GROUPING(…)`. Each call is
+// checked and typed as in PostgreSQL, and collected as an `AggregateUse`. In the expression, a `Slot` stands for its
+// result until the query binder adds the operator that groups the rows.
+
 extension ExpressionBinder {
     /// An aggregate call over the rows of the FROM clause.
     struct AggregateUse: Hashable {
@@ -14,7 +17,7 @@ extension ExpressionBinder {
         var type: DataType
         /// The type of the final result. For example, a sum of reals is computed as a double.
         var shownAs: DataType?
-        /// The type whose ranks it takes and gives.
+        /// The type, such as an enum, whose sort ranks the aggregate takes and gives in place of its values.
         var ranked: TypeModifier?
         /// The function key, if the aggregate comes from a plug-in.
         var key: String?
@@ -95,7 +98,8 @@ extension ExpressionBinder {
         guard use.isDistinct, call.name == "json_agg" || call.name == "jsonb_agg",
             use.arguments.map(\.type) == [.timestamptz], TextStyle.current?.zone != nil
         else { return try aggregate(use, location, since: marks[...], isNested: isNested) }
-        // An aggregate knows no zone, and DISTINCT must compare times. So they become JSON afterwards.
+        // The aggregate operator knows no time zone, and DISTINCT must compare times. So the times are collected in an
+        // array, and become JSON afterwards.
         (use.function, use.type) = (.arrayAgg, .array(of: .timestamptz))
         let times: Expression = try aggregate(use, location, since: marks[...], isNested: isNested)
         let json: Expression = try apply("to_jsonb", [Bound(expression: times, location: location)], location)
@@ -267,7 +271,7 @@ extension ExpressionBinder {
             return (values, values[0].type)
         case .firstValue, .lastValue: return (values, values[0].type)
         case _ where function != .arrayAgg && !call.isDistinct && TextStyle.current?.zone != nil:
-            // An aggregate knows no zone, so its times become JSON before.
+            // The aggregate operator knows no time zone, so times are converted to JSON before it gets them.
             let (type, last): (DataType, Bound) = (
                 AggregateTypes.collection(function, of: values[0].type), arguments[values.count - 1]
             )

@@ -1,6 +1,8 @@
 internal import Dataflow
 
-/// `ARRAY[…]`, subscripts and `op ANY (array)`.
+// Binds the syntax that is special to arrays: the constructor `ARRAY[…]`, subscripts and slices (also of `jsonb`), and
+// comparisons with `ANY (array)` or `ALL (array)`.
+
 extension ExpressionBinder {
     /// An array of values. If a type is required, as in `ARRAY[…]::text[]`, they are cast to `element`. An array of
     /// arrays has one more dimension.

@@ -1,6 +1,9 @@
 internal import Dataflow
 
-/// Functions, aggregates and window functions.
+// Binds a function call. It finds out what kind of function the name means (a plug-in, a function in SQL, an aggregate,
+// a window function, the clock and so on), and passes the call to the code for that kind. Calls of built-in scalar
+// functions are resolved here, with their named arguments and defaults.
+
 extension ExpressionBinder {
     /// These functions read the clock. All of them give the same time within a statement.
     private static let clocks: Set<String> = [
@@ -246,7 +249,7 @@ extension ExpressionBinder {
                 ?? "No function matches the given name and argument types. You might need to add explicit type casts.")
     }
 
-    /// How the names begin of PostgreSQL's functions that reach outside of the database.
+    /// The prefixes of the names of PostgreSQL's functions that reach outside of the database.
     private static let outward: [String] = ["pg_read_", "pg_ls_", "pg_stat_file", "lo_", "dblink"]
 
     /// Functions with an argument that chooses what they do, such as a unit.

@@ -1,6 +1,9 @@
 internal import Dataflow
 
-/// A value of an enum is its label. Wherever order counts, the binder puts the label's rank in its place.
+// Binds comparisons, sorting and functions of enums. Plans hold an enum value as the text of its label, but enums sort
+// in the order of their declaration. So wherever order counts, the binder replaces the value by its *rank*, a value
+// that sorts correctly. Addresses and rows, which are also held as text, get their ranks in the same way.
+
 extension EnumType {
     private var list: Expression { .literal(.array(labels.map(Datum.text), .text), type: .array(of: .text)) }
 
@@ -40,7 +43,7 @@ extension TypeModifier {
         return kinds.count == 1 ? types[0] : kinds == [.inet, .cidr] ? .inet : common(ofRows: types)
     }
 
-    /// A value that sorts as the type does. nil if its text does.
+    /// Returns an expression that sorts as this type does. Returns nil if the value's text already sorts correctly.
     func rank(of value: Expression) throws(Failure) -> Expression? {
         if let upstreamType { return try upstreamType.rank(of: value) }
         if self == .vectorText { return value.type == .text ? try .formula("a::real[]", value) : nil }
@@ -64,13 +67,15 @@ extension Bound {
     /// The expression by which the value is sorted.
     var sortKey: Expression { get throws(Failure) { try ownType?.rank(of: expression) ?? expression } }
 
-    /// Itself as an operand of `min`, `max`, `GREATEST` and `LEAST`. There, MySQL compares the texts of an enum.
+    /// Returns the value as an operand of `min`, `max`, `GREATEST` and `LEAST`. There, MySQL compares an enum by its
+    /// texts.
     func forExtremes() throws(Failure) -> Bound {
         try UpstreamType.checkCollation(of: [self], forEquality: false, at: location)
         return upstreamType?.kind == .mysqlEnum ? Bound(expression: expression, location: location) : self
     }
 
-    /// The enum whose label the result of a choice by order stands for.
+    /// The type to which the rank that `min`, `max` and the like choose must be converted back. nil if the value is
+    /// compared as it is.
     func rankedType(in construct: String) throws(Failure) -> TypeModifier? {
         guard let ownType, try sortKey != expression else { return nil }
         guard expression.type != .text || ownType.recordFields != nil else { return ownType }
@@ -90,7 +95,8 @@ extension ExpressionBinder {
         }
     }
 
-    /// The operands of a comparison of enums. Others stay as they are.
+    /// Prepares the operands of a comparison of enums, addresses or rows, with ranks where their texts do not suffice.
+    /// Other operands stay as they are.
     func compared(_ operands: [Bound], by symbol: String, at location: Int) throws(Failure) -> [Bound] {
         if let upstream: [Bound] = try UpstreamType.compared(operands, by: symbol) { return upstream }
         guard let own: Bound = operands.first(where: { $0.ownType != nil }),
@@ -126,7 +132,8 @@ extension ExpressionBinder {
 }
 
 extension BoundQuery {
-    /// For a query whose ORDER BY can name only its columns.
+    /// Makes the query sort by rank in each key whose type needs that. It is for a query whose ORDER BY can name only
+    /// its output columns.
     mutating func orderByRank() throws(Failure) {
         for (place, key) in orderBy.enumerated() {
             guard let rank: Expression = try columns[key.column].label.modifier?.rank(of: plan.columns[key.column])

@@ -1,6 +1,9 @@
 internal import Dataflow
 
-/// Aggregates that PostgreSQL lacks, in terms of those that it has.
+// Binds aggregates that other SQL dialects have and PostgreSQL lacks: `arg_min` and `arg_max`, approximate counts and
+// percentiles with a given error, and `IGNORE NULLS`. Each is rewritten in terms of the aggregates that the operators
+// implement.
+
 extension ExpressionBinder {
     /// The names of `arg_min` and `arg_max`, and whether each is the latter.
     static let pickers: [String: Bool] = ["arg_min": false, "min_by": false, "arg_max": true, "max_by": true]
@@ -18,7 +21,7 @@ extension ExpressionBinder {
         return call.skippingNulls(in: call.arguments.prefix(1), location)
     }
 
-    /// nil for all other calls.
+    /// Binds `arg_min`, `arg_max` or an approximate aggregate with a given error. Returns nil for all other calls.
     func foreignAggregate(_ call: CallSyntax, _ location: Int) throws(Failure) -> Bound? {
         let count: Int = call.arguments.count + call.orderBy.count
         guard count == (call.name == "approx_percentile" ? 3 : 2), call.orderBy.isEmpty || call.isWithinGroup,
@@ -38,7 +41,7 @@ extension ExpressionBinder {
         return Bound(expression: try aggregate(first, location), location: location)
     }
 
-    /// The last argument is the relative error.
+    /// Binds an approximate count or percentile, whose last argument is the relative error.
     private func sketch(_ written: CallSyntax, _ location: Int) throws(Failure) -> Expression {
         var call: CallSyntax = written
         guard let last: ExpressionSyntax = call.arguments.popLast(),

@@ -1,5 +1,9 @@
 internal import Dataflow
 
+// Tracks the SQL type of an expression where it is more specific than the `DataType` that plans use, as for an `oid`, a
+// `varchar(20)` or an enum. This *label* is worked out from the syntax after the expression was bound. Clients see it
+// in the description of a result, and the binder needs it to choose operators.
+
 /// What clients are told about the type of a value besides its ``DataType``: that a bigint is an `oid`, or that a text
 /// is a `varchar(20)`. Plans know nothing of it.
 struct TypeLabel: Hashable {
@@ -34,7 +38,7 @@ struct TypeLabel: Hashable {
         return TypeLabel(alias: alias.name == "oidvector" ? PostgresType[named: "oid"] : nil)
     }
 
-    /// Itself, if a value of this type can have it.
+    /// Returns this label if a value of `type` can have it, and otherwise an empty label.
     func fitted(to type: DataType) -> TypeLabel {
         if modifier == .vectorText, type.element != .text { return TypeLabel(modifier: .vector(nil)).fitted(to: type) }
         if modifier?.isVector == true { return type == VectorFunctions.type ? self : TypeLabel() }

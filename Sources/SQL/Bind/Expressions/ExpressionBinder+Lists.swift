@@ -1,11 +1,13 @@
 internal import Dataflow
 
-/// `IN` with a long list. Its constants become arrays, so that the plan stays small and a hash table finds them.
+// Binds `IN` with a long list. One comparison for each item would make the plan large and slow. So the constants become
+// arrays, in which the operator looks values up with a hash table.
+
 extension ExpressionBinder {
-    /// Up to so many items, comparing a batch with each of them is as fast as looking it up.
+    /// Up to this many items, comparing a batch with each item is as fast as looking it up.
     private static let shortListMax: Int = 32
 
-    /// nil if it is no long list of values or of rows.
+    /// Binds `IN` with a long list of values or of rows. Returns nil for any other expression.
     func longList(_ syntax: ExpressionSyntax) throws(Failure) -> Expression? {
         guard case .isIn(let operand, let items, let negated) = syntax.kind, items.count > Self.shortListMax,
             !WrittenPlan.isWanted

@@ -1,9 +1,9 @@
 internal import Dataflow
 
-/// Functions and operators of arrays of addresses, enums and rows.
-///
-/// Plans hold these values as texts, and the functions of arrays compare texts. So the binder first gives all operands
-/// the form of their common type. Where equal values still have different texts, or the order counts, it compares ranks.
+// Makes the functions and operators of arrays work for arrays of addresses, enums and rows. Plans hold these values as
+// texts, and the array functions compare texts. So the binder first converts all operands to their common type. Where
+// equal values can still have different texts, or the order counts, it compares their sort keys (*ranks*).
+
 extension ExpressionBinder {
     private struct ArrayUse {
         enum Comparison {

@@ -1,5 +1,9 @@
 internal import Dataflow
 
+// Binds the uses of a table's whole row: a table's name as a value, `t.*` as an argument, and `(t).column`. Plans have
+// no row type, so comparisons, NULL tests, counts and conversions to JSON are rewritten in terms of the table's
+// columns. `RecordValue` handles a row that is needed as a single value.
+
 /// A table in FROM that is used as a whole row.
 struct TableColumns {
     var table: String
@@ -10,8 +14,6 @@ struct TableColumns {
     var firm: String?
 }
 
-/// Whole rows: a table's name used as a value, `t.*` as an argument, and `(t).column`. They are rewritten with the
-/// table's columns. There are no values of a row type.
 extension ExpressionBinder {
     /// The columns of a table with this name, in this query or an outer one.
     func table(_ name: String) -> TableColumns? {
@@ -114,7 +116,7 @@ extension ExpressionBinder {
         return nil
     }
 
-    /// Whether an outer join has not left out the row. nil if it never does.
+    /// Returns a test that is true if an outer join has not left out the row. Returns nil if no join can leave it out.
     func presence(of row: TableColumns, _ location: Int) throws(Failure) -> ExpressionSyntax? {
         guard row.isOptional else { return nil }
         guard let firm = row.firm else {

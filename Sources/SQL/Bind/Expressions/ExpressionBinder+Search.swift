@@ -1,5 +1,9 @@
 internal import Dataflow
 
+// Binds PostgreSQL's full-text search: `to_tsvector`, `to_tsquery`, `@@` and their relatives. Plans hold `tsvector` and
+// `tsquery` values as text, so ordinary overload resolution cannot tell them apart. The binder matches their signatures
+// here, and calls the `SearchFunctions`.
+
 /// A function or an operator of full-text search, and the one of ``SearchFunctions`` that computes it.
 private struct SearchSignature {
     enum Kind {

@@ -1,8 +1,11 @@
 package import Dataflow
 
-/// Calls that depend on more than their operands: on chance, or on the session's time zone.
+// Binds the calls that depend on more than their arguments. Volatile functions, such as `random()`, are refused in
+// views, which must give the same rows in every replay. A function that depends on the session's time zone or date
+// order gets that setting written into its key, so the plan means the same on every node.
+
 extension ExpressionBinder {
-    /// nil if the function is not volatile.
+    /// Binds a call of a volatile function. Returns nil for other functions.
     func volatileCall(_ call: CallSyntax, _ location: Int) throws(Failure) -> Bound? {
         guard let function: ScalarFunction = VolatileFunctions.named(call.name) else { return nil }
         if let queries, queries.mode == .maintained, !queries.allowsSystem {
@@ -66,7 +69,7 @@ extension Expression {
 }
 
 extension Relation {
-    /// The style in which its statement was read.
+    /// The time zone and the date order in which the relation's statement was read.
     package var style: TextStyle {
         get {
             zone == nil && readsDayFirst == nil

@@ -1,8 +1,11 @@
 internal import Dataflow
 
-/// Functions that return sets.
+// Binds calls of functions that return a set of rows, such as `unnest` and `generate_series`. It chooses the function's
+// signature, both in FROM and in a select list. In a select list, a `Slot` stands for the call's value until the query
+// binder adds the operator that expands the rows.
+
 extension ExpressionBinder {
-    /// A call in a SELECT list.
+    /// Binds a call of a set-returning function in a select list.
     func set(_ call: CallSyntax, _ location: Int) throws(Failure) -> Expression {
         guard allowsSets, !isInAggregate, setRefusal == nil else {
             throw Failure(

@@ -1,6 +1,9 @@
 package import Dataflow
 
-/// The functions and types of PostgreSQL's catalogue.
+// Binds the functions and types of PostgreSQL's system catalog, such as `current_user`, `oid` and `regclass`, which
+// drivers and database tools use in their queries. The functions become *system calls* in the plan, which are replaced
+// by their results later (see `replacingSystemCalls`).
+
 extension ExpressionBinder {
     /// nil if ``SystemObjects`` has no function with this name.
     func systemCall(_ call: CallSyntax, _ location: Int) throws(Failure) -> Bound? {
@@ -35,7 +38,7 @@ extension ExpressionBinder {
                 hint:
                     "No function matches the given name and argument types. You might need to add explicit type casts.")
         }
-        // Its place keeps two calls from being taken for one.
+        // The call's location becomes an argument, so that two calls of `nextval` are not merged into one.
         if call.name == "nextval" {
             values.append(.literal(.integer(Int32(truncatingIfNeeded: location &+ queries.callPlace)), type: .integer))
         }

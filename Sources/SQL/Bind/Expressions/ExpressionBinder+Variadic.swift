@@ -1,6 +1,8 @@
 internal import Dataflow
 
-/// `f(…, VARIADIC array)`: the array's elements as the last arguments.
+// Binds `f(…, VARIADIC array)`, which passes an array's elements as the last arguments. The built-in functions take a
+// fixed list of arguments, so the call is rewritten with a function of arrays, or with the elements written out.
+
 extension ExpressionBinder {
     func variadic(_ call: CallSyntax, _ location: Int) throws(Failure) -> Expression {
         if let named = call.argumentNames.first(where: { $0 != nil }) {

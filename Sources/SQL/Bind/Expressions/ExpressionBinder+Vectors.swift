@@ -1,5 +1,8 @@
 internal import Dataflow
 
+// Binds the type `vector` of the extension pgvector, with its distance operators and functions. Plans hold a vector as
+// an array of reals. Inside an array, and wherever it is printed, a vector is converted to its text, such as `[1,2,3]`.
+
 extension ExpressionBinder {
     /// pgvector's names, and those in ``VectorFunctions``.
     private static let vectorNames: [String: String] = [
@@ -34,7 +37,7 @@ extension ExpressionBinder {
 }
 
 extension Bound {
-    /// A vector as it prints, and as an array holds it. Other values stay.
+    /// Converts a vector to its text, in which it is printed and held in an array. Other values stay as they are.
     var asElement: Bound {
         get throws(Failure) {
             guard ownType?.isVector == true else { return self }
@@ -44,7 +47,7 @@ extension Bound {
         }
     }
 
-    /// The reverse.
+    /// Converts the text of a vector, as an array holds it, back to a vector. Other values stay as they are.
     var outOfArray: Bound {
         get throws(Failure) {
             guard ownType == .vectorText, type == .text else { return self }

@@ -1,5 +1,9 @@
 internal import Dataflow
 
+// Binds calls with `OVER`: the function, its partition and order, and its frame. Each call is checked as in PostgreSQL
+// and collected as a `WindowUse`. In the expression, a `Slot` stands for its result until the query binder adds the
+// window operator.
+
 /// Functions that exist only with OVER.
 enum WindowNames {
     static let all: Set<String> = [
@@ -8,7 +12,6 @@ enum WindowNames {
     ]
 }
 
-/// Binds calls of window functions.
 extension ExpressionBinder {
     /// A call with OVER, and its window.
     struct WindowUse: Hashable {

@@ -11,7 +11,7 @@ final class ExpressionBinder {
     var allowsAggregates: Bool
     var allowsWindows: Bool
     private(set) var aggregates: [AggregateUse] = []
-    /// The first place of each of them in the text.
+    /// For each of the ``aggregates``, its first location in the text.
     private(set) var aggregatePlaces: [Int] = []
     private(set) var windows: [WindowUse] = []
     /// The windows of the WINDOW clause.
@@ -26,7 +26,8 @@ final class ExpressionBinder {
     /// The column names of scalar sub-queries, by their place.
     var subqueryNames: [Int: String] = [:]
     var subqueryLabels: [Int: TypeLabel] = [:]
-    /// The ``Bound/ownType`` that operators and functions of arrays have given, by their places, and functions of full-text search, by their names.
+    /// The ``Bound/ownType`` of results: of operators and array functions by their locations, and of the functions of
+    /// full-text search by their names.
     var operatorTypes: [Int: TypeModifier] = [:]
     var searchTypes: [String: TypeModifier] = [:]
     /// The type modifier of the column whose default or new value is being bound.
@@ -51,7 +52,7 @@ final class ExpressionBinder {
     let queries: QueryBinder?
     /// The query around this one.
     let outer: OuterFrame?
-    /// Is told which column each name stands for.
+    /// Records which column each name stands for.
     var recorder: ReferenceRecorder?
     /// The indexes of the scope's columns by their names, so that a list of all columns of a wide table binds in linear time.
     private lazy var indexesByName: [String: [Int]] = Dictionary(grouping: scope.columns.indices) {
@@ -214,7 +215,7 @@ final class ExpressionBinder {
     /// Binds the two operands of an operator.
     private func pair(_ left: ExpressionSyntax, _ right: ExpressionSyntax) throws(Failure) -> [Bound] {
         for (own, other) in [(left, right), (right, left)] {
-            // Drivers look types up so, and some can send only an `oid` there.
+            // Drivers look up types with `oid = $1`, and some can send only an `oid` as that parameter.
             guard case .parameter(let number) = own.kind, queries?.isInFunction != true, case .column = other.kind,
                 let alias: PostgresType = label(of: other).alias, alias.name == "oid", try bind(other).type == .bigint
             else { continue }

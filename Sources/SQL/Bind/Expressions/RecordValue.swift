@@ -1,6 +1,8 @@
 internal import Dataflow
 
-/// A whole row that is used as a single value, as in `ROW(a, b)`. See ``RecordFunctions``.
+/// Builds the expressions for a row that is used as a single value, as in `ROW(a, b)`. Plans have no row type, so the
+/// row is held as its text, such as `(1,x)`. This type makes that text, reads fields back from it, and derives the key
+/// by which rows are sorted. See ``RecordFunctions``.
 struct RecordValue {
     let text: Expression
     let fields: [RecordField]
@@ -158,7 +160,8 @@ extension ExpressionBinder {
         }
     }
 
-    /// A row with its fields' names, in JSON. All other values stay.
+    /// If `function` is a JSON function, converts a row to a JSON object with its fields' names. All other values stay
+    /// as they are.
     func asJSON(_ bound: Bound, for function: String) throws(Failure) -> Bound {
         guard function.contains("json"), let fields: [RecordField] = bound.ownType?.recordFields else { return bound }
         guard bound.type == .text else {

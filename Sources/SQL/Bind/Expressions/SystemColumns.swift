@@ -3,6 +3,7 @@ internal import Dataflow
 /// Binds PostgreSQL's system columns, such as `ctid` and `xmin`. They are computed only where a query names them, so
 /// they cost other queries nothing.
 enum SystemColumns {
+    /// Marks the column of a scope from which the system columns are computed.
     enum Anchor {
         /// A table's `_offset`, which follows its `_partition`.
         case record(oid: UInt32)
@@ -121,7 +122,8 @@ extension ExpressionBinder {
 }
 
 extension Expression {
-    /// SQL in which `a`, `b` and `c` stand for the operands.
+    /// Binds a SQL expression in which `a`, `b` and `c` stand for the operands. It is a short way to build an
+    /// expression tree.
     static func formula(_ text: String, _ operands: Expression...) throws(Failure) -> Expression {
         let columns: [Scope.Column] = zip(["a", "b", "c"], operands).map {
             Scope.Column(name: $0, type: $1.type, isNullable: true)

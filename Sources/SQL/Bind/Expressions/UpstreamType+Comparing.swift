@@ -1,6 +1,9 @@
 internal import Dataflow
 
-/// Values of another database's type compare as they do in that database, or the comparison is refused.
+// Decides how the values of an *upstream type* may be compared. That is a type of a source database, such as `citext`,
+// `money` or an enum, which Dataprism holds as text. Comparing the texts could give another result than the database
+// does. So the binder either compares the values as that database does, or refuses the comparison.
+
 extension UpstreamType {
     /// How far the equality of texts is the equality of the values.
     private enum Equality {

@@ -1,7 +1,7 @@
 internal import Dataflow
 
-/// Several groupings of the same rows at once. The result is their union, with NULL for keys that a grouping does not
-/// use.
+/// Plans GROUPING SETS, CUBE and ROLLUP, which group the same rows in several ways at once. The plan is the union of
+/// one aggregate for each set, with NULL for the keys that a set does not use.
 struct GroupingSets {
     /// Stands for `GROUPING(…)` while the select list is bound. There is no such function.
     static let functionKey = "grouping()"

@@ -1,7 +1,8 @@
 package import Dataflow
 
-// A sub-query is computed apart from its outer rows, and a join's key apart from its condition. A guard is a test that
-// keeps rows away from them, so that rows which never need their value cause no error.
+// Keeps rows from failing in computations whose result they do not need. A sub-query is computed apart from its outer
+// rows, and a join's key apart from its condition, so the CASE or AND around them no longer protects them. A *guard* is
+// a test, derived from those conditions, that keeps the other rows away from the computation.
 
 extension Expression {
     /// Whether a row's columns are all that it reads.
@@ -78,7 +79,7 @@ extension [Expression] {
 }
 
 extension Plan {
-    /// Whether some outer value may make a part of it fail.
+    /// Whether a value of an outer query may make a part of this plan fail.
     var mayFailOfOuterValues: Bool {
         if outerColumns.isEmpty { return false }
         if case .analytic(_, .expand) = self { return true }

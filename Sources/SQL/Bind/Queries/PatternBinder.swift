@@ -1,7 +1,8 @@
 internal import Dataflow
 
-/// Binds `MATCH_RECOGNIZE` as a processor. The processor outputs the values that the measures read, and a projection
-/// over it computes the measures.
+/// Binds `MATCH_RECOGNIZE`, which finds sequences of rows that match a pattern. The plan is an ``OperatorKind/Process``
+/// that searches the rows of each partition in order. That operator outputs the values that the measures read, and a
+/// projection over it computes the measures.
 final class PatternBinder {
     private let syntax: PatternSyntax
     private let input: QueryBinder.Source
@@ -11,7 +12,7 @@ final class PatternBinder {
     /// The values that the expressions being bound read from the match. The columns of these expressions refer to this
     /// list.
     private var reads: [(read: RowPattern.Read, type: DataType)] = []
-    /// The variable whose condition that is. nil for the measures.
+    /// The pattern variable whose condition is being bound. nil while the measures are bound.
     private var defined: Int?
     private var timeType: DataType = .timestamp
 
@@ -132,7 +133,7 @@ final class PatternBinder {
 
     private func read(_ value: Bound, at given: RowPattern.Position) -> Bound {
         var place: RowPattern.Position = given
-        // That is the row in question.
+        // The last row of the variable that is being defined is the row under test.
         if place.variable == defined, !place.isFirst, place.offset == 0 { place.variable = nil }
         func read(_ own: Expression) -> Expression {
             column(for: .value(column: arguments.place(of: own), place), own.type)
@@ -140,7 +141,7 @@ final class PatternBinder {
         guard value.expression.mayFail else {
             return Bound(expression: read(value.expression), location: value.location, ownType: value.ownType)
         }
-        // It is computed after the search, so that other rows cause no error.
+        // An expression that may fail is computed after the search, so that rows outside of a match cause no error.
         let type: DataType = value.expression.type
         let branch = Expression.Branch(
             condition: read(.literal(.boolean(true), type: .boolean)),
@@ -156,9 +157,10 @@ final class PatternBinder {
         return value.substituting(input.plan.columns.enumerated().map { used.contains($0) ? other($1) : $1 })
     }
 
-    /// An aggregate skips the rows for which its argument fails. If the match has one, this fails in its stead.
+    /// Makes `result` fail if the aggregate's argument fails for a row of the match. The aggregate itself skips such
+    /// rows.
     ///
-    /// A second aggregate finds the columns of such a row, as text.
+    /// A second aggregate finds the columns of such a row as text, and the argument is computed again from them.
     private func failing(_ result: Expression, with argument: Expression, of variable: Int?) throws(Failure)
         -> Expression
     {

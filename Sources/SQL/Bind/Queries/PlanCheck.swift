@@ -1,6 +1,8 @@
 internal import Dataflow
 
-/// Checks that no ``Slot`` is left in a plan. If no rule could replace one, the error names what it stands for.
+/// Sanity checks of a logical plan. The first finds a placeholder (``Slot``) that no rule could replace, and reports
+/// its construct as unsupported in that place. The second catches defects of the binder and the optimizer before
+/// operators run the plan.
 enum PlanCheck {
     /// `binder` is the one of the plan's SELECT. nil for a whole query, which must have no outer columns left.
     static func check(_ plan: Plan, _ binder: ExpressionBinder?) throws(Failure) {

@@ -1,8 +1,10 @@
 package import Dataflow
 
-/// Finds out whether a change of the catalog gives the condition of a policy another meaning.
+/// Protects row-level security policies from changes of the catalog. A policy's condition is stored as text, so
+/// renaming or dropping a column or a relation could break it, or silently give it another meaning. This type finds
+/// such harm, and rewrites the condition where that keeps its meaning.
 ///
-/// A condition follows the renamed columns of its own relation. The same change must rewrite its sub-queries.
+/// A condition follows the renamed columns of its own relation. Its sub-queries must be rewritten in the same change.
 package struct PolicyCheck {
     private let before: Catalog
     private let after: Catalog

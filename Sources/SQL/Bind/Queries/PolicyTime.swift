@@ -1,7 +1,8 @@
 internal import Dataflow
 
-/// In a transaction, `now()` stands still. If it also did so in policies, a client could keep a transaction open to go on
-/// reading new rows after its time has ended.
+// Gives `now()` in row-level security policies a time of its own. In a transaction, `now()` stands still. If it also
+// did so in policies, a client could keep a transaction open to go on reading new rows after its access has expired.
+
 extension Expression {
     /// `now()` as a policy reads it. Unless ``BoundStatement/withPolicies(at:)`` replaces it, it is the statement's `now()`.
     static let nowInPolicy: Expression = .call("now()", [.literal(.boolean(true), type: .boolean)], type: .timestamptz)

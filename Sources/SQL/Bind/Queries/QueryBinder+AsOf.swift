@@ -1,6 +1,9 @@
 internal import Dataflow
 
-/// `ASOF JOIN` and `JOIN … FOR SYSTEM_TIME AS OF`.
+// Binds `ASOF JOIN` and `JOIN … FOR SYSTEM_TIME AS OF`, which pair each left row with the right row that is nearest in
+// time, such as the price that held when an order was placed. The join condition is split into equal keys, one
+// comparison of times, and remaining checks.
+
 extension QueryBinder {
     /// One side, with the values that the join compares as further columns.
     private struct Side {

@@ -1,8 +1,12 @@
 package import Dataflow
 
-/// Rows that the readers of a relation do not get. A query that names the relation itself sees all.
+// Applies *exclusions*: expectations (rules for data quality) that keep the rows which violate them from a relation's
+// readers. When a view or a sink reads such a relation, the binder adds each rule's check as a filter. An ad-hoc query
+// that names the relation itself sees all rows.
+
 extension QueryBinder {
-    /// `view` is the inlined view that names the relation, if one does.
+    /// Filters a relation's plan by the exclusions that apply to it. `view` is the inlined view that names the
+    /// relation, if one does.
     func excluding(
         from plan: Plan, _ columns: [Scope.Column], of relation: Relation, in view: Relation?
     ) throws(Failure) -> Plan {

@@ -1,6 +1,8 @@
 internal import Dataflow
 
-/// The FROM clause: relations, sub-queries, joins and window table functions.
+// Binds the FROM clause. Each element (a relation, a sub-query, a function or a join) becomes a plan and a `Scope`, the
+// columns that the query can name. This file dispatches on the kind of element, and handles aliases and LATERAL.
+
 extension QueryBinder {
     /// The elements of FROM as one plan with its join conditions, and the scope of all of them.
     func from(_ elements: [FromSyntax]) throws(Failure) -> (plan: Plan, scope: Scope) {

@@ -1,6 +1,9 @@
 internal import Dataflow
 
-/// Functions in FROM that return sets. Each may use earlier elements, with or without LATERAL.
+// Binds functions in FROM, such as `unnest(t.tags)` and `generate_series(1, 10)`, into the operator that expands each
+// row into the functions' rows. As in PostgreSQL, a function may use the columns of earlier elements of FROM, with or
+// without LATERAL.
+
 extension QueryBinder {
     /// A join whose right side is a function.
     func expand(

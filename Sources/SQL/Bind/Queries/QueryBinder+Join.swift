@@ -1,6 +1,8 @@
 internal import Dataflow
 
-/// JOIN with ON, USING and NATURAL.
+// Binds inner and outer joins with ON, USING and NATURAL. It builds the join's plan, and the scope of its result, in
+// which the optional side's columns may be NULL and the columns of USING are merged.
+
 extension QueryBinder {
     typealias Source = (plan: Plan, scope: Scope)
 

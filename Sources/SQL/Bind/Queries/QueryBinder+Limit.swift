@@ -1,6 +1,9 @@
 internal import Dataflow
 
-/// LIMIT, OFFSET and FETCH FIRST … WITH TIES.
+// Binds LIMIT, OFFSET and FETCH FIRST … WITH TIES. At the top of an ad-hoc query, constant counts are applied when the
+// answer is presented. In a view or a sub-query, they become a top-n operator. Counts that are computed become a filter
+// on row numbers.
+
 extension QueryBinder {
     /// The value of LIMIT or OFFSET.
     private enum RowCount {
@@ -190,7 +193,7 @@ extension QueryBinder {
         return value
     }
 
-    /// - Parameter arguments: given if a parameter may stay one.
+    /// - Parameter arguments: the statement's parameters, if the count may stay a parameter in the plan.
     private func count(_ value: Expression?, _ clause: String, at location: Int?, _ arguments: Parameters?)
         throws(Failure) -> RowCount
     {

@@ -1,6 +1,9 @@
 internal import Dataflow
 
-/// `JOIN t FOR SYSTEM_TIME AS OF e._append_time`. See docs/decisions/0112-lookups.md.
+// Binds a *lookup join*, `JOIN t FOR SYSTEM_TIME AS OF e._append_time`. It pairs each event with the row that a table
+// without an event time had when the event was appended to the log. This file checks that the time really is such an
+// append time. See docs/decisions/0112-lookups.md.
+
 extension QueryBinder {
     /// The time at which the rows look up a table without an event time.
     func lookupTime(_ moment: ExpressionSyntax, of rows: Source, in table: TableSchema) throws(Failure) -> Expression {
@@ -64,7 +67,8 @@ extension Plan {
         }
     }
 
-    /// The column of a relation that a value over this plan passes on, less so many microseconds.
+    /// Traces a value back through the plan to a relation's column. Returns that column, and how many microseconds were
+    /// subtracted from it.
     func leafColumn(behind value: Expression) -> (leaf: Leaf, column: Int, distance: Int64)? {
         if case .call(let key, let operands, .timestamp) = value, key.functionName == "-",
             let length: Int64 = TimeRange.span(operands[1]), (0..<1 << 50).contains(length)

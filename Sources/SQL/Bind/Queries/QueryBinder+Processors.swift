@@ -1,7 +1,9 @@
 internal import Dataflow
 
-/// Processors in FROM: `name(table PARTITION BY key, time, argument, …)`. They return the key, the time and their own
-/// columns.
+// Binds the call of a *processor* in FROM: `name(table PARTITION BY key, time, argument, …)`. A processor is a
+// plug-in's code that gets the rows of each key in the order of their times. The result has the key, the time and the
+// processor's own columns.
+
 extension QueryBinder {
     func process(_ processor: PluginSignature, _ syntax: TableFunctionSyntax, _ alias: AliasSyntax?, _ location: Int)
         throws(Failure) -> Source

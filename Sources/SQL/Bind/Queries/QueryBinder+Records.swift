@@ -1,6 +1,9 @@
 internal import Dataflow
 
-/// Functions whose columns the query defines: `jsonb_to_recordset(…) AS t(a integer, b text)`.
+// Binds the functions in FROM whose result columns the query defines, as in `jsonb_to_recordset(…) AS t(a integer, b
+// text)`, and `unnest` of an array of rows. Such a function gives each record as one value, and this file builds the
+// expressions that read the columns from it.
+
 extension QueryBinder {
     /// These functions return each record as one `jsonb`.
     static let recordFunctions: Set<String> = [

@@ -1,6 +1,9 @@
 internal import Dataflow
 
-/// Tables of WITH RECURSIVE that use themselves: `base UNION [ALL] step`. The step reads the rows that came last.
+// Binds the tables of WITH RECURSIVE that use themselves: `base UNION [ALL] step`, where the step reads the rows that
+// the previous round has produced. For an ad-hoc query, the base and the step are kept as separate plans, which are run
+// in a loop. For a view, `RecursionLevels` turns them into operators.
+
 extension QueryBinder {
     struct Recursion {
         /// The name under which plans scan it.
@@ -10,7 +13,7 @@ extension QueryBinder {
         var isDistinct: Bool
     }
 
-    /// The table. nil if it does not use itself. `location` is the place of WITH.
+    /// Binds a recursive table. Returns nil if the table does not use itself. `location` is the place of WITH.
     func recursive(_ table: CommonTableSyntax, at location: Int) throws(Failure) -> BoundQuery? {
         let query = table.query
         guard case .set(.union, let isAll, let parts) = query.body, let last = parts.last else { return nil }
@@ -78,7 +81,7 @@ extension QueryBinder {
         let step = try bind(stepSyntax, isTop: false)
         let uses = recursionUses[name] ?? []
         guard !uses.isEmpty else {
-            // It is bound again like any other table.
+            // The table does not use itself, so the caller binds it again like any other table.
             recursions.removeSubrange(known...)
             return nil
         }

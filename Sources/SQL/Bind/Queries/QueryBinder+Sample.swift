@@ -1,6 +1,8 @@
 internal import Dataflow
 
-/// TABLESAMPLE. There are no pages, so both methods draw single rows.
+// Binds TABLESAMPLE as a filter that keeps each row by chance, or by a hash of the row if REPEATABLE gives a seed.
+// Dataprism stores no pages, so both methods, SYSTEM and BERNOULLI, draw single rows.
+
 extension QueryBinder {
     func sample(_ table: Source, _ percent: ExpressionSyntax, _ seed: ExpressionSyntax?) throws(Failure) -> Source {
         guard mode == .adHoc || allowsSystem else {

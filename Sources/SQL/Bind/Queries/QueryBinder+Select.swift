@@ -1,6 +1,9 @@
 internal import Dataflow
 
-/// SELECT: the select list, grouping, windows, DISTINCT and ORDER BY.
+// Binds one SELECT, and builds its plan in SQL's order of evaluation: FROM, WHERE, grouping and HAVING, window
+// functions, set-returning functions, and DISTINCT. Expressions are first bound over the columns of FROM, and each step
+// then rewrites them in terms of its own output.
+
 extension QueryBinder {
     /// The parts of one SELECT while it is bound. Its expressions first refer to the rows of FROM, and later to the
     /// results of each step.
@@ -84,7 +87,7 @@ extension QueryBinder {
         var distinctOn = try select.distinctOn.map { (syntaxes) throws(Failure) in
             try self.distinctOn(syntaxes, binder, &items, columns, sort)
         }
-        // It is the last item until the windows are computed.
+        // The condition of QUALIFY travels as the last item of the list until the windows are computed.
         let qualify: Expression? = try self.qualify(select, binder)
         var selection = Selection(
             plan: plan, items: items + [qualify].compactMap(\.self), having: having, windows: binder.windows,
@@ -131,7 +134,7 @@ extension QueryBinder {
         return BoundQuery(plan: selection.plan, columns: columns, orderBy: sort, scope: scope)
     }
 
-    /// It may also name the items of the list.
+    /// Binds the condition of QUALIFY, which may also name the items of the select list.
     private func qualify(_ select: SelectSyntax, _ binder: ExpressionBinder) throws(Failure) -> Expression? {
         guard let conditions: [ExpressionSyntax] = select.qualify else { return nil }
         guard conditions.count == 1 else {
@@ -460,7 +463,8 @@ extension QueryBinder {
         }
     }
 
-    /// The windows by what they are over; a lone row_number() last, where a bound on it is found.
+    /// Groups the windows that have the same partition and order. A lone row_number() comes last, where a bound on it
+    /// can be found.
     private static func alongside(_ windows: [ExpressionBinder.WindowUse]) -> [[Int]] {
         var groups: [[Int]] = []
         for (index, window) in windows.enumerated() {

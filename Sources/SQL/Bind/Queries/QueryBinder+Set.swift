@@ -1,6 +1,8 @@
 internal import Dataflow
 
-/// UNION, INTERSECT and EXCEPT.
+// Binds UNION, INTERSECT and EXCEPT. Both queries are converted to common column types. There are no operators for
+// INTERSECT and EXCEPT, so these are planned as an aggregate that counts each row in both queries.
+
 extension QueryBinder {
     func set(_ operation: SetOperation, isAll: Bool, _ left: BoundQuery, _ right: BoundQuery) throws(Failure)
         -> BoundQuery

@@ -1,8 +1,10 @@
 internal import Dataflow
 
-/// The relations of ``SystemObjects``.
+// Binds reads of system relations, such as those of `pg_catalog` (see `SystemObjects`). Their rows describe the node at
+// this moment and do not come from the log, so materialized views and sinks may not use them.
+
 extension QueryBinder {
-    /// nil if no such relation has this name.
+    /// Binds the system relation with this name. Returns nil if there is none.
     func systemRelation(_ name: NameSyntax) throws(Failure) -> (plan: Plan, columns: [Scope.Column])? {
         // A view is bound again with other search paths, so only a query's own names use it.
         let path: [String] = name.qualifier == nil && mode == .adHoc && viewDepth == 0 ? catalog.searchPath : []

@@ -1,6 +1,9 @@
 internal import Dataflow
 
-/// A table with a key as the right side of `FOR SYSTEM_TIME AS OF`.
+// Prepares a table with a primary key as the right side of `FOR SYSTEM_TIME AS OF`. Such a table normally shows only
+// the latest row of each key, but the join needs the row that held at an earlier time. So the plan reads the table's
+// records instead, and makes a *version* of each, with the time from which it counts.
+
 extension QueryBinder {
     struct Versions {
         /// The written columns, and hidden ones: the number of the version's transaction if the table has such numbers, and
@@ -42,7 +45,8 @@ extension QueryBinder {
         }
     }
 
-    /// nil unless the rows are all those of a table with a key. Without an event time, its versions go by append time.
+    /// Returns the versions of the table that `written` reads, or nil unless it has all rows of a table with a key.
+    /// Without an event time, the versions go by append time.
     func versions(of written: Source, at location: Int) throws(Failure) -> Versions? {
         var plan: Plan = Self.shown(written)
         var values: [Expression] = plan.columns

@@ -1,6 +1,9 @@
 internal import Dataflow
 
-/// Functions in FROM for windows of time. They return the table's columns and the bounds of each row's window.
+// Binds the functions in FROM that assign rows to windows of time: `tumble`, `hop`, `cumulate` and `session`. They
+// return the table's columns, and `window_start` and `window_end` for each window that a row falls into. Window
+// functions with OVER are bound by `ExpressionBinder`.
+
 extension QueryBinder {
     static let windowNames = ["tumble", "hop", "cumulate", "session"]
 

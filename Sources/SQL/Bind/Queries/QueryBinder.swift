@@ -1,5 +1,9 @@
 internal import Dataflow
 
+// The core of binding a query, which means resolving its names and turning its syntax into a logical plan. This file
+// has the result (`BoundQuery`), the state of `QueryBinder`, and the binding of WITH, VALUES and the names of
+// relations.
+
 /// A bound query: a plan whose first columns are shown. Further columns are only for ordering.
 struct BoundQuery {
     struct Column {
@@ -149,7 +153,7 @@ final class QueryBinder {
             }
             var bound: BoundQuery
             if let recursive { bound = recursive } else { bound = try bind(table.query, isTop: false) }
-            // They count where it is used.
+            // The relations that a table of WITH reads count towards the limit where that table is used.
             bound.relationCount = exchange(&relationCount, with: before) - before
             bound.plan = bound.visiblePlan
             bound.depth = frames.count
@@ -399,7 +403,7 @@ final class QueryBinder {
         return view.input(named: name, in: catalog)
     }
 
-    /// The statement then depends on it.
+    /// Returns the enum with this name, and notes that the statement depends on it.
     func enumType(named name: NameSyntax) -> EnumType? {
         guard let found: Relation = relation(named: name), let type: EnumType = found.enumType else { return nil }
         note(found.id, as: bindingKey(name, found))
@@ -469,7 +473,8 @@ final class QueryBinder {
             }
             scope[relation.columns.count + 1].anchor = .record(oid: relation.numberedOID ?? 0)
             let rows: Plan = .selecting(leaf(relation.id, schema.sourceColumns, relation), Array(scope.indices))
-            // A version that the transaction has made has only that one's own rows.
+            // A version that the transaction has made holds only the transaction's own rows, so the committed rows of
+            // the former version are added.
             guard let former, let was: TableSchema = former.schema, let values = relation.inheritance?.values else {
                 return (rows, scope)
             }

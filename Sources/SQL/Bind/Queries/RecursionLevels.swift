@@ -1,9 +1,10 @@
 internal import Dataflow
 
-/// WITH RECURSIVE in views. If a column counts a few levels, and a condition limits it, each level gets operators of its own
-/// on all workers. Otherwise one operator runs the step in a loop.
+/// Plans WITH RECURSIVE in a materialized view, in one of two ways. If a column counts the levels and a condition
+/// limits it to a few, the recursion is unrolled: each level gets operators of its own on all workers. Otherwise one
+/// operator runs the step in a loop.
 enum RecursionLevels {
-    /// Each level keeps the state of its joins.
+    /// The most levels that are unrolled. Each level keeps the state of its joins.
     static let levelsMax = 64
 
     /// How often the step reads the rows of the level before. If it read them twice, the plan would double with each
@@ -37,7 +38,8 @@ enum RecursionLevels {
 }
 
 extension RecursionLevels {
-    /// nil unless each row of the step follows from one row of the level before.
+    /// Plans the recursion as one operator with a loop. Returns nil unless each row of the step follows from one row of
+    /// the level before.
     static func looped(_ base: Plan, _ step: Plan, own: BoundQuery, isDistinct: Bool) -> Plan? {
         let types: [DataType] = base.types
         var leaf = Plan.Leaf(
@@ -52,7 +54,7 @@ extension RecursionLevels {
         let rows: Plan = .selecting(
             .analytic(.unionAll([first, next]), .recursion(.init(id: leaf.id, isDistinct: isDistinct))),
             Array(types.indices))
-        // The operator tells 1.0 from 1.00.
+        // The recursion operator tells 1.0 from 1.00, so an aggregate removes such duplicates.
         return isDistinct && types.contains(where: \.hasSeveralEncodings)
             ? .aggregate(rows, groupBy: Array(types.indices), calls: []) : rows
     }
@@ -99,7 +101,7 @@ extension Plan {
         self == part ? other : with(inputs: inputs.map { $0.replacing(part, by: other) })
     }
 
-    /// Constants say that there is never a row.
+    /// Whether the plan's constants prove that it never has a row.
     var isEmpty: Bool {
         switch self {
         case .leaf: false

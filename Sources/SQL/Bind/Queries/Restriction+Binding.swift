@@ -1,9 +1,13 @@
 package import Dataflow
 
-/// Rights on columns, and row policies. A query leaves out what its client may not read, and a sink the rows that its owner
-/// may not read (``SinkPolicies``). A view needs the whole relation.
+// Enforces column privileges and row-level security policies while a query is bound. A `Restriction` says which part of
+// a relation the client may read. An ad-hoc query gets a filter for the policies' conditions, and NULL in place of
+// forbidden columns. A sink leaves out the rows that its owner may not read (`SinkPolicies`), and a view needs the
+// whole relation.
+
 extension QueryBinder {
-    /// Empty if the client may read the whole relation.
+    /// The restrictions on the client's reads of a relation. The list is empty if the client may read the whole
+    /// relation.
     func restrictions(on relation: Relation, at location: Int) throws(Failure) -> [Restriction] {
         if let changed, innermostView == nil, changed.id == relation.id, changed.location == location {
             return changed.parts
@@ -21,7 +25,7 @@ extension QueryBinder {
         guard !guarded.contains(relation.id) else {
             throw Failure(.invalidRecursion, "infinite recursion detected in policy for relation \"\(relation.name)\"")
         }
-        // It would go by the memberships of that time.
+        // In a read of the past, the sub-query would grant access by the rows of that time, such as former memberships.
         guard !catalog.readsPast else {
             throw Failure(
                 .insufficientPrivilege,
@@ -45,7 +49,8 @@ extension QueryBinder {
 }
 
 extension Restriction {
-    /// The plan has no value of a closed column, so not even a fault in the binder can show one.
+    /// Applies the restriction to a relation's plan. The result has no value of a forbidden column, so not even a fault
+    /// in the binder can show one.
     func apply(to given: Plan, _ scope: inout [Scope.Column], of relation: Relation, _ queries: QueryBinder)
         throws(Failure) -> Plan
     {
@@ -179,7 +184,7 @@ extension RowCondition {
             ? .standard : TextStyle(zone: zone.flatMap(TimeZones.setting), readsDayFirst: readsDayFirst == true)
     }
 
-    /// The client's search path, time zone and tables of WITH mean nothing to it.
+    /// Binds the condition. The client's search path, time zone and tables of WITH do not affect it.
     ///
     /// - Parameter recorder: gets the references. Those to the relation's own row have the read ``ColumnOrigin/ownRow``.
     func bind(
@@ -207,7 +212,7 @@ extension RowCondition {
             }
         }.get()
         if outer.mode == .adHoc { test = test.rewriting { $0 == .now ? .nowInPolicy : nil } }
-        // It would go by the clock of that time.
+        // In a read of the past, the policy would grant access by the clock of that time.
         guard !outer.catalog.readsPast || !test.readsClock else {
             throw Failure(
                 .insufficientPrivilege,
@@ -219,7 +224,7 @@ extension RowCondition {
             throw .unsupported(
                 "recursion or the node's own state in a policy", at: nil, hint: "Read a materialized view.")
         }
-        // It knows them by name, and anybody may take a name that has become free.
+        // The policy knows these relations by name, and anybody may take a name that has become free.
         for id in inner.dependencies where checksOwners && ![nil, relation.owner].contains(inner.catalog[id]?.owner) {
             throw Failure(
                 .insufficientPrivilege,

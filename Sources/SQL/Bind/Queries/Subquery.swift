@@ -1,5 +1,9 @@
 internal import Dataflow
 
+// Binds the sub-queries inside expressions: scalar ones, EXISTS, IN, ANY, ALL and `ARRAY(SELECT …)`. Each is collected
+// as a `SubqueryUse`, which `SubqueryPlacement` later turns into a join. An `OuterFrame` records the values that a
+// sub-query reads from the query around it, which are called its *correlations*.
+
 /// A bound sub-query of an expression. A ``Slot`` stands for its value until ``SubqueryPlacement`` joins it to the
 /// outer query.
 struct SubqueryUse {

@@ -299,7 +299,7 @@ struct SubqueryPlacement {
     /// them.
     private func scalar(_ plan: inout Plan, _ use: SubqueryUse) throws(Failure) -> Expression {
         var (core, outputs) = Self.peelProjections(use.plan)
-        // It is drawn once for all rows.
+        // A volatile value, such as a random number, is computed once for all outer rows.
         if outputs[0].isVolatile, use.correlations.isEmpty {
             core = .shared(use.plan, isFence: true)
             outputs = core.columns

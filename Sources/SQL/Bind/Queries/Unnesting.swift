@@ -1,5 +1,9 @@
 internal import Dataflow
 
+// Decorrelates sub-queries. A correlated sub-query reads values of the outer query's row, but operators cannot run a
+// query again for each row. So the sub-query is rewritten into one plan that computes its result for all outer values
+// at once, and that can be joined to the outer rows.
+
 /// A correlated plan without its correlations. It has the plan's own columns, and then a column for each outer value
 /// that it reads. The latter shows for which outer value a row is valid.
 struct Unnested {

@@ -1,6 +1,9 @@
 package import Dataflow
 
-/// A constraint is enforced where statements and pushes write a table. It is refused if rows can come by another way.
+// Refuses constraints that could not be enforced. Constraints are checked only where statements and pushes write a
+// table. If rows can reach the table in another way (a *bypass*), through a connector or through a second table on the
+// same topic, the constraint would promise what nothing checks.
+
 extension Catalog {
     /// Refuses a constraint that needs the rows of `table`, if these come from a connector or through another table.
     ///

@@ -1,11 +1,12 @@
 internal import Dataflow
 
-/// Checks a constraint against its table, and names it as PostgreSQL would.
+/// Binds the constraints of a table: UNIQUE, CHECK and foreign keys. It checks each against the table's columns and the
+/// table that it refers to, and gives it the name that PostgreSQL would.
 struct ConstraintBinder {
     /// The table, with the constraints that have been bound so far.
     private(set) var table: Relation
     let catalog: Catalog
-    /// The statement.
+    /// The text of the statement that declares the constraints.
     let text: String
     /// The columns of the UNIQUE constraints in its CREATE TABLE, which may come after a foreign key to them.
     var declared: [Set<String>] = []
@@ -245,7 +246,7 @@ struct ConstraintBinder {
                 "there is no unique constraint matching given keys for referenced table \"\(name.name)\"",
                 at: syntax.location, hint: Self.notEnforcedHint)
         }
-        // It keeps others from deleting, so the right to read is not enough.
+        // A foreign key keeps others from deleting rows of its target, so the right to read the target is not enough.
         if !isOwn { try catalog.check(.write, target.id, at: name.location) }
     }
 }

@@ -80,7 +80,7 @@ package enum DropBinder {
         }.joined(separator: "; ")
     }
 
-    /// A kind of relation with its article.
+    /// Returns the word for a kind of relation with its indefinite article.
     static func one(_ word: String) -> String {
         ["alert", "expectation", "index"].contains(word) ? "an \(word)" : "a \(word)"
     }

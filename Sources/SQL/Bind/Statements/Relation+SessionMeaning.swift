@@ -1,7 +1,9 @@
 internal import Dataflow
 
-/// Constraints and unique indexes are read in UTC and with the month before the day, so that they mean the same for all
-/// writers. A session with other settings cannot use an expression that would mean something else to it.
+// Detects expressions in constraints and unique indexes whose meaning depends on the session's time zone or date style.
+// Constraints are always read in UTC and with the month before the day, so that they mean the same for all writers. An
+// expression that would mean something else to its author's session is refused.
+
 extension Relation {
     /// Whether an expression over the table's columns has another meaning in this session than in a constraint.
     func dependsOnSession(_ syntax: ExpressionSyntax) throws(Failure) -> Bool {

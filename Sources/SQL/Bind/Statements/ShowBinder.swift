@@ -1,5 +1,8 @@
 package import Dataflow
 
+// Answers the SHOW statements that list what the catalog has: tables, sources, views, sinks, schemas, or the columns of
+// one relation. The rows are made while the statement is bound, so no query has to run.
+
 /// The result of SHOW.
 package struct ShowResult: Hashable, Sendable {
     package var columns: [ColumnSchema]
@@ -81,6 +84,6 @@ enum ShowBinder {
 }
 
 extension Catalog {
-    /// What lists show: not the versions of releases that do not serve.
+    /// The relations that lists show. Versions of a release that do not serve are left out.
     package var listed: [Relation] { shown.filter { $0.inactive == nil } }
 }

@@ -1,5 +1,9 @@
 internal import Dataflow
 
+// Binds `CREATE TABLE … (LIKE other)`. The clause is replaced in the statement's text by the columns and constraints
+// that it copies, and the result is bound as an ordinary table. So the stored definition does not depend on the other
+// relation.
+
 /// `LIKE name INCLUDING …` among the columns of a table.
 struct LikeSyntax: Sendable {
     /// The parts that LIKE can copy. Each raw value is the part's bit in PostgreSQL's parser.
@@ -42,7 +46,7 @@ extension StatementBinder {
             own.formerTopic = table.formerTopic
             created = try style.apply { () throws(Failure) in try binder.create(own) }
         } catch {
-            // Its place is in a text that the client has not written.
+            // The error's location is in a text that the client has not written, so it is left out.
             throw Failure(error.code, error.message, hint: error.hint, detail: error.detail)
         }
         guard case .create(var deployment, let ifNotExists) = created, !comments.isEmpty else { return created }

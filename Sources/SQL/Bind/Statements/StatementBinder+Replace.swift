@@ -1,7 +1,9 @@
 internal import Dataflow
 
-/// CREATE OR REPLACE VIEW. One change drops the view and the plain views that read it, and creates their successors.
-/// If materialized views or sinks read it, it is a release.
+// Binds CREATE OR REPLACE VIEW for a view that is not materialized. If only plain views read it, one change of the
+// catalog drops them all and creates their successors. If materialized views or sinks read it, their results change
+// too, so the statement becomes a *release*, which deploys new versions of them.
+
 extension StatementBinder {
     func createOrReplace(_ view: CreateViewSyntax) throws(Failure) -> BoundStatement {
         // The view is kept as a plain CREATE VIEW.

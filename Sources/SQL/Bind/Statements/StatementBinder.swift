@@ -1,7 +1,11 @@
 package import Dataflow
 
+// The entry point of binding, the compiler's step after parsing. `StatementBinder` resolves a statement's names against
+// the catalog, checks the client's rights, and describes what the statement would do.
+
 extension Catalog {
-    /// Refuses as soon as the name is known, before any error can tell of the relation's columns.
+    /// Fails if the client may not use the relation in this way. Call it as soon as the name is known, before any other
+    /// error can reveal the relation's columns.
     func check(_ use: Use, _ id: RelationID, at location: Int?) throws(Failure) {
         guard let reason: String = refusal?(use, id) else { return }
         throw Failure(.insufficientPrivilege, "permission denied: \(reason)", at: location)

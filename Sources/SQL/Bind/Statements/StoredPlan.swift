@@ -41,7 +41,8 @@ struct StoredPlan {
         self.catalog = catalog
     }
 
-    /// Neither statistics nor other views have a say.
+    /// Plans a view without statistics and without sharing other views' operators, so that the result depends on its
+    /// query alone.
     private static func plan(_ rows: Plan, _ create: CreateViewSyntax, _ given: Catalog, from first: Int)
         throws(Failure)
         -> Lowering

@@ -1,6 +1,8 @@
 internal import Dataflow
 
-/// `GENERATED ALWAYS AS (…) STORED`.
+// Binds and checks the generated columns of a new table (`GENERATED ALWAYS AS (…) STORED`). They are computed each time
+// a record is read, so their expressions must always give the same result.
+
 extension TableBinder {
     static func generate(_ columns: inout [ColumnSchema], of create: CreateTableSyntax) throws(Failure) {
         let scope = Scope(

@@ -448,7 +448,8 @@ enum TableBinder {
 }
 
 extension TableSchema {
-    /// Their column `source` tells the tables of a topic apart, whatever these are renamed to.
+    /// Chooses the name that the table's dead letters show in their column `source`. It tells the tables of a topic
+    /// apart, whatever these are renamed to.
     fileprivate mutating func nameDeadLetters(after former: TableSchema?, _ catalog: Catalog) {
         let own: RelationID = id
         let isTaken: Bool = catalog.relations(with: .topic(topic)).contains {

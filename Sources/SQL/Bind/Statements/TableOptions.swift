@@ -153,7 +153,7 @@ enum OptionCheck {
                     ?? "The options are \(names.joined(separator: ", ")).")
         }
         if let allowed = description.type.refusal(of: option.value) {
-            // It may be the secret itself.
+            // The value of an option for a secret may be the secret itself, so the message leaves it out.
             let given = if case .secret = description.type { "" } else { " is \"\(option.value)\", but" }
             throw Failure(
                 .invalidParameterValue, "option \"\(option.name)\"\(given) must be \(allowed)",

@@ -1,5 +1,8 @@
 internal import Dataflow
 
+// Carries the rules for event times over to a new version of a table, when that version is bound. The new version must
+// accept and refuse old records as the previous one did, even if it states another time column or lateness.
+
 extension TableSchema {
     /// Lets this new version judge records as the version before it does. Its own rule begins when it serves.
     /// It must have its ``lineage``.
