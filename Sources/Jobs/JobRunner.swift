@@ -27,8 +27,8 @@ package final class JobRunner: Sendable {
     /// `report` is called once for each reason why a job is held up.
     package init(report: @escaping @Sendable (JobLine) -> Void) { self.report = report }
 
-    /// Runs the jobs that `orders` names, and cancels those that it names no more. It is asked at this interval, or else
-    /// whenever the catalog changes. When the task is cancelled, this returns after all steps have ended.
+    /// Runs the jobs that `orders` names, and cancels those that it names no more. It is asked at this interval, or
+    /// else whenever the catalog changes. When the task is cancelled, this returns after all steps have ended.
     @concurrent
     package func run(listing interval: Duration? = nil, _ orders: @Sendable () async -> [JobOrder]) async {
         let signal = AsyncSignal()

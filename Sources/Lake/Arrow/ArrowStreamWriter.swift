@@ -4,7 +4,8 @@ internal import Reading
 
 /// Writes batches of rows as a stream in Arrow's IPC format.
 ///
-/// A column whose values do not all fit one of Arrow's types goes as its text. Each field names its SQL type in the metadata `sql_type`.
+/// A column whose values do not all fit one of Arrow's types goes as its text. Each field names its SQL type in the
+/// metadata `sql_type`.
 package final class ArrowStreamWriter {
     package static let mediaType: String = "application/vnd.apache.arrow.stream"
 

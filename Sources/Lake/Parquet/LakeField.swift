@@ -66,8 +66,8 @@ package struct LakeField: Sendable, Hashable, Codable {
             element_id: Int32(clamping: elementID), is_required: isRequired ? 1 : 0)
     }
 
-    /// The column with the field's ``type``. The rows that it cannot hold are added to `lost`: a decimal that is no number
-    /// becomes NULL, and an array loses its dimensions and bounds.
+    /// The column with the field's ``type``. The rows that it cannot hold are added to `lost`: a decimal that is no
+    /// number becomes NULL, and an array loses its dimensions and bounds.
     package func stored(_ column: Column, lost: inout Set<Int>) -> Column {
         guard column.type.element != nil else { return stored(scalars: column, lost: &lost) }
         var (lists, elements): (Lists, Set<Int>) = (Lists(column, shaped: &lost), [])

@@ -32,8 +32,8 @@ package final class ParquetWriter {
     package private(set) var byteCount: Int = 0
     package private(set) var rowCount: Int = 0
     private var counts = FileStatistics()
-    /// The least and the greatest value of each column with an order, as two rows, by the field's id: of the file without NaN,
-    /// and of its last row group.
+    /// The least and the greatest value of each column with an order, as two rows, by the field's id: of the file
+    /// without NaN, and of its last row group.
     private var extremes: [Int: Column] = [:]
     private(set) var lastExtremes: [Int: Column] = [:]
 

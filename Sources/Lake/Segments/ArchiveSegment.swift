@@ -15,7 +15,8 @@ package struct ArchiveSegment: Sendable, Hashable, Codable {
     /// The first and the latest append time.
     package var oldest: Int64 = 0
     package var newest: Int64 = 0
-    /// How full it is, in the unit of ``ParquetWriter/fullBytes``. Records that compress well count for more than their bytes.
+    /// How full it is, in the unit of ``ParquetWriter/fullBytes``. Records that compress well count for more than their
+    /// bytes.
     package var load: Int = 0
     /// The rows that other engines see.
     package var rows: Int = 0

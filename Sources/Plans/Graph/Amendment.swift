@@ -11,8 +11,8 @@ package struct Amendment: Hashable, Sendable, Codable {
         case undo
         /// Names no records. It notes that the table's first rows were copied from ``Amendment/topic``.
         case copy
-        /// The table has got another primary key. It begins with copies of the rows that it had, which are admitted. The
-        /// records before them are not read, as after a `truncate`.
+        /// The table has got another primary key. It begins with copies of the rows that it had, which are admitted.
+        /// The records before them are not read, as after a `truncate`.
         case rekey
     }
 

@@ -5,8 +5,8 @@ package struct EquivalenceTerms: Hashable, Sendable, Codable {
     package struct Reshaping: Hashable, Sendable, Codable {
         package var successor: OperatorID
         package var equivalent: GraphNode
-        /// For each column of the successor's rows, the column of the equivalent's rows that has the same values. The other columns
-        /// become NULL, because no operator that takes over state reads them.
+        /// For each column of the successor's rows, the column of the equivalent's rows that has the same values. The
+        /// other columns become NULL, because no operator that takes over state reads them.
         package var columns: [Int?]
 
         private enum CodingKeys: String, CodingKey {
@@ -23,8 +23,8 @@ package struct EquivalenceTerms: Hashable, Sendable, Codable {
     }
 
     package var reshapings: [Reshaping] = []
-    /// Whether the former version must have no row errors. These show the rows that have failed, and the successor would take
-    /// them back with other columns.
+    /// Whether the former version must have no row errors. These show the rows that have failed, and the successor
+    /// would take them back with other columns.
     package var needsNoRowErrors: Bool = false
 
     package init() {}

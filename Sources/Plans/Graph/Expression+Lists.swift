@@ -2,8 +2,9 @@
 // is bound as one call with constant arrays, and not as many comparisons.
 
 extension Expression {
-    /// The key of a call that is not a function: `(a, b) IN (…)` with many constant rows. The first half of its operands
-    /// are the fields that are looked up. The second half has, for each field, a constant array with its value in each row.
+    /// The key of a call that is not a function: `(a, b) IN (…)` with many constant rows. The first half of its
+    /// operands are the fields that are looked up. The second half has, for each field, a constant array with its value
+    /// in each row.
     package static let listKey: String = "in_list()"
 
     /// The most fields of such a call.

@@ -148,7 +148,8 @@ package indirect enum OperatorKind: Hashable, Sendable, Codable {
             case presence
             /// A number of which only sums matter, and whether it is NULL.
             case sum
-            /// A number or a time of which only the least or greatest value matters, and whose rows are never retracted.
+            /// A number or a time of which only the least or greatest value matters, and whose rows are never
+            /// retracted.
             case least, greatest
         }
 

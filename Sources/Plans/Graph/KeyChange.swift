@@ -15,8 +15,8 @@ package struct KeyChange: Hashable, Sendable, Codable {
         }
     }
 
-    /// The version that has read the earlier records, without its amendments. It can read their keys and the keys of the
-    /// copies, whatever becomes of these columns later.
+    /// The version that has read the earlier records, without its amendments. It can read their keys and the keys of
+    /// the copies, whatever becomes of these columns later.
     package var formerTable: TableSchema
     /// The mapped start offsets of the views that were changed only from some point on, and not for all history.
     package var movedStarts: [MovedStart] = []
@@ -36,8 +36,8 @@ extension Amendment {
 }
 
 extension StartOffsets {
-    /// The same point among the records that a table reads now. nil if the table has begun with copies of its rows since, and
-    /// these do not tell which rows were earlier.
+    /// The same point among the records that a table reads now. nil if the table has begun with copies of its rows
+    /// since, and these do not tell which rows were earlier.
     package func moved(in table: TableSchema) -> StartOffsets? {
         var start: StartOffsets = self
         for amendment in table.amendments ?? [] {

@@ -85,17 +85,19 @@ package struct Inheritance: Hashable, Sendable, Codable {
     package var rows: Rows?
     /// Whether a table has the same event time as its previous version.
     package var keepsTimes: Bool = false
-    /// For a table with another event time: whether it still judges the former one's records by that one's rules. nil for no.
+    /// For a table with another event time: whether it still judges the former one's records by that one's rules. nil
+    /// for no.
     package var keepsTimeRules: Bool?
     /// For a table, each of its ``TableSchema/sourceColumns`` over the former ones. nil if they cannot be converted.
     package var values: [Expression]?
-    /// For a view: the former operators whose state has another shape than their successors need. nil if there are none.
+    /// For a view: the former operators whose state has another shape than their successors need. nil if there are
+    /// none.
     package var conversions: [StateConversion]?
     /// If the two versions agree only up to a start: no snapshot beyond these offsets counts. nil if any does.
     package var limits: [StartOffsets]?
-    /// For each of a table's ``TableSchema/sourceColumns``, the former column that has the same values, or nil for a column
-    /// that is new or converted. It is only set if both versions accept the same records, with the same key and the same
-    /// watermarks, until the new one first serves.
+    /// For each of a table's ``TableSchema/sourceColumns``, the former column that has the same values, or nil for a
+    /// column that is new or converted. It is only set if both versions accept the same records, with the same key and
+    /// the same watermarks, until the new one first serves.
     package var sameColumns: [Int?]?
     /// Stores ``terms`` in an array of one element, which keeps them on the heap.
     var twinTerms: [EquivalenceTerms]?
@@ -137,8 +139,8 @@ extension TableSchema {
         return table
     }
 
-    /// The offset at which the schema version of this record ends, or its rule for event times. Records on both sides of that offset are
-    /// never decoded together.
+    /// The offset at which the schema version of this record ends, or its rule for event times. Records on both sides
+    /// of that offset are never decoded together.
     package func endOfSchemaVersion(at offset: Int64, in partition: Int) -> Int64 {
         let end: Int64 = lineage?.schemaVersions.lazy.compactMap { $0.ends?[partition] }.first { $0 > offset } ?? .max
         return timeRules == nil ? end : min(end, endOfTimeRule(at: offset, in: partition))

@@ -5,8 +5,8 @@ package enum LoadWatermark {
     /// The table is complete. `Int64.max` would mean that nobody reads the table.
     package static let complete: Int64 = .max - 1
 
-    /// A table that has become incomplete again has this watermark, plus the append time at which that happened. The sum lies
-    /// behind all event times, so only a gate whose moments have the same offset notices it.
+    /// A table that has become incomplete again has this watermark, plus the append time at which that happened. The
+    /// sum lies behind all event times, so only a gate whose moments have the same offset notices it.
     package static let holdOffset: Int64 = 1 << 62
 
     /// The append time from which a table is incomplete again. nil for any other watermark.

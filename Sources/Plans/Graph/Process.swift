@@ -25,10 +25,11 @@ extension OperatorKind {
         package var delay: Int64?
         /// Set if no plug-in does the work. Its key is then empty.
         package var pattern: RowPattern?
-        /// true if a key gives no rows from the time of its first failure on. nil if the key goes on without the failed row.
+        /// true if a key gives no rows from the time of its first failure on. nil if the key goes on without the failed
+        /// row.
         package var stopsFailedKeys: Bool?
-        /// A boolean column that is true for rows that have failed in an earlier step. The processor does not get these rows:
-        /// they only stop their keys. nil if no row can have failed.
+        /// A boolean column that is true for rows that have failed in an earlier step. The processor does not get these
+        /// rows: they only stop their keys. nil if no row can have failed.
         package var failedMark: Int?
 
         package init(key: String, partitionBy: [Int], time: Int, arguments: [Int], types: [DataType]) {

@@ -10,7 +10,8 @@ package struct SinkShape: Hashable, Sendable, Codable {
     /// The present names of those of its columns that were renamed since. nil if none was.
     package var presentNames: [String: String]?
 
-    /// Where the record of an event lies. The rows of an ordered sink have these columns behind their own. No statement can write their names.
+    /// Where the record of an event lies. The rows of an ordered sink have these columns behind their own. No statement
+    /// can write their names.
     package static let places: [ColumnSchema] = TableSchema.metadataColumns.map {
         ColumnSchema(name: "\0" + $0.name, type: $0.type)
     }

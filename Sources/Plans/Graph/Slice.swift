@@ -31,7 +31,8 @@ package struct RowSlice: Hashable, Sendable, Codable {
 package struct PartialBackfill: Hashable, Sendable, Codable {
     /// The rows that nodes take on each input while the slice is built.
     package var prefilters: [OperatorID: [RowSlice]] = [:]
-    /// For views and operators with state, the node of the main dataflow that has the rest. In a replay it is the same id.
+    /// For views and operators with state, the node of the main dataflow that has the rest. In a replay it is the same
+    /// id.
     package var rests: [OperatorID: OperatorID] = [:]
     /// For each listed table, the event times of the records that matter. In other tables, all records matter.
     package var times: [RelationID: Range<Int64>] = [:]

@@ -11,12 +11,15 @@ package struct StateConversion: Hashable, Sendable, Codable {
     }
 
     package enum Step: Hashable, Sendable, Codable {
-        /// The successor is an aggregate, and takes the groups of a former one. It has one source for each of its calls.
+        /// The successor is an aggregate, and takes the groups of a former one. It has one source for each of its
+        /// calls.
         case groups(PreviousOperator, calls: [CallSource])
-        /// The successor takes the rows that a former operator or view has kept of one input. `values` are the successor's columns over
-        /// those rows. `placedBy` are the columns whose vnode says which worker had a row, if there are any.
+        /// The successor takes the rows that a former operator or view has kept of one input. `values` are the
+        /// successor's columns over those rows. `placedBy` are the columns whose vnode says which worker had a row, if
+        /// there are any.
         case rows(PreviousOperator, port: Int, values: [Expression], placedBy: [Int]?)
-        /// The successor takes the rows that an operator of the new graph has, through the operators without state between them.
+        /// The successor takes the rows that an operator of the new graph has, through the operators without state
+        /// between them.
         case refill(port: Int, from: OperatorID)
         /// The state is valid only if the snapshot has no dead letters of these views.
         case requireNoDeadLetters([RelationID])
@@ -37,8 +40,8 @@ package struct StateConversion: Hashable, Sendable, Codable {
     package enum CallSource: Hashable, Sendable, Codable {
         /// The state of the former call with this number.
         case state(Int)
-        /// The result of that call, as if it were the only row. This is for counts, sums and extremes of rows that are never
-        /// taken back, if the two calls keep different kinds of state.
+        /// The result of that call, as if it were the only row. This is for counts, sums and extremes of rows that are
+        /// never taken back, if the two calls keep different kinds of state.
         case result(Int)
         /// No row counts for the call.
         case empty

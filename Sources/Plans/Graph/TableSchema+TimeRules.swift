@@ -14,7 +14,8 @@ extension TableSchema {
         eventTime.map { TimeRule.Column(name: lineage?.timeName ?? columns[$0.column].name, place: $0.column) }
     }
 
-    /// The rule that its definition states. A version that is inactive follows the rules of the one that serves instead.
+    /// The rule that its definition states. A version that is inactive follows the rules of the one that serves
+    /// instead.
     package var statedTimeRule: TimeRule {
         var rule = TimeRule()
         rule.column = timeColumn
@@ -29,8 +30,8 @@ extension TableSchema {
     /// Whether the records that are appended now are judged as its definition says.
     package var followsStatedTimeRule: Bool { timeRules?.last?.judges(like: statedTimeRule) ?? true }
 
-    /// Its event time as operators know it. The lateness in their plans never changes. The table moves the watermark that
-    /// it reports instead, by the difference to the lateness that holds.
+    /// Its event time as operators know it. The lateness in their plans never changes. The table moves the watermark
+    /// that it reports instead, by the difference to the lateness that holds.
     package var plannedTime: EventTime? {
         eventTime.map { EventTime(column: $0.column, lateness: formerLateness ?? $0.lateness, skew: $0.skew) }
     }
@@ -38,7 +39,8 @@ extension TableSchema {
     /// Whether the verdict on a record may depend on the times of the records before it.
     package var mayHaveLateRecords: Bool { primaryKey.isEmpty && (eventTime != nil || timeRules != nil) }
 
-    /// No earlier record can make a record late that is appended at this time, and has at least the returned event time.
+    /// No earlier record can make a record late that is appended at this time, and has at least the returned event
+    /// time.
     package func timeThatIsNeverLate(at appendTime: Int64) -> Int64 {
         guard let eventTime else { return .min }
         var highest: Int64 = highestTimeMax(at: appendTime)
@@ -50,7 +52,8 @@ extension TableSchema {
         return EventTime(column: eventTime.column, lateness: lateness, skew: nil).earliest(after: highest)
     }
 
-    /// Gives the table another lateness or skew. Its records are judged as before until it gets a rule that says the same.
+    /// Gives the table another lateness or skew. Its records are judged as before until it gets a rule that says the
+    /// same.
     package mutating func restate(eventTime new: EventTime) {
         timeRules = allTimeRules
         formerLateness = plannedTime?.lateness
@@ -67,13 +70,15 @@ extension TableSchema {
         return others == columns
     }
 
-    /// Whether its next version only has other rules for event times, so that both can share the reader of an external topic.
+    /// Whether its next version only has other rules for event times, so that both can share the reader of an external
+    /// topic.
     package func readsTopic(likeNext next: TableSchema) -> Bool {
         next.timeRules != nil && options == next.options && primaryKey == next.primaryKey
             && hasColumns(next.columns, withEventTime: next.eventTime?.column)
     }
 
-    /// The first offset behind this one at which another rule begins, or at which a former column is read in another way.
+    /// The first offset behind this one at which another rule begins, or at which a former column is read in another
+    /// way.
     func endOfTimeRule(at offset: Int64, in partition: Int) -> Int64 {
         var end: Int64 = .max
         for rule in timeRules ?? [] {

@@ -14,14 +14,15 @@ package struct ColumnSchema: Hashable, Sendable, Codable {
     package var drawnDefault: Expression?
     /// `GENERATED ALWAYS AS`: its value over the table's other columns.
     package var generated: Expression?
-    /// For an answer's column of a type of PostgreSQL's catalogue, such as `oid` or `name[]`: the OID of that type, or of
-    /// its elements. ``type`` then only holds the values. It is never stored.
+    /// For an answer's column of a type of PostgreSQL's catalogue, such as `oid` or `name[]`: the OID of that type, or
+    /// of its elements. ``type`` then only holds the values. It is never stored.
     package var alias: UInt32?
     /// For an answer's column that is a relation's column as it is. It is never stored.
     package var origin: Origin?
     /// How statements number the rows that have no value here. nil if they do not.
     package var identity: Identity?
-    /// Set for a column of a ``Lineage/SchemaVersion`` that was added later. A field that does not fit it counts as missing.
+    /// Set for a column of a ``Lineage/SchemaVersion`` that was added later. A field that does not fit it counts as
+    /// missing.
     package var isTolerant: Bool?
 
     /// The table column that a value comes from, identified as in `pg_attribute`.
@@ -139,7 +140,8 @@ package struct TableSchema: Hashable, Sendable, Codable {
     package var amendments: [Amendment]?
     /// nil for the first version of a table.
     package var lineage: Lineage?
-    /// The rules that judge the event times of its records, the oldest first. nil while ``eventTime`` has judged them all.
+    /// The rules that judge the event times of its records, the oldest first. nil while ``eventTime`` has judged them
+    /// all.
     package var timeRules: [TimeRule]?
     /// The lateness that the operators behind it were planned with. nil if that is the lateness of ``eventTime``.
     package var formerLateness: Int64?
@@ -234,10 +236,12 @@ package struct TableSchema: Hashable, Sendable, Codable {
     /// Whether joins as of a time wait for the end of its first load. Only a table with a key has versions to wait for.
     package var waitsForLoad: Bool { hasLoadPhase == true && !primaryKey.isEmpty }
 
-    /// Whether its places number the transactions of a database. Only captured tables have both places and a first load.
+    /// Whether its places number the transactions of a database. Only captured tables have both places and a first
+    /// load.
     package var hasCommitOrder: Bool { hasPlaces == true && hasLoadPhase == true }
 
-    /// Captured tables with the same connector and the same text here share one stream of changes. nil for a polled table.
+    /// Captured tables with the same connector and the same text here share one stream of changes. nil for a polled
+    /// table.
     package var databaseStream: String? {
         guard options["cursor"] == nil else { return nil }
         return options[Connection.option]

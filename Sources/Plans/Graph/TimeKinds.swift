@@ -33,8 +33,8 @@ extension OperatorKind {
         package var isLookup: Bool?
         /// Set for a lookup between two tables that one connection captures.
         package var followsCommits: Bool?
-        /// For such a lookup, the column of each side that numbers its transactions. Of the right rows with the left row's append
-        /// time, those of later transactions do not count.
+        /// For such a lookup, the column of each side that numbers its transactions. Of the right rows with the left
+        /// row's append time, those of later transactions do not count.
         package var leftCommit: Int?
         package var rightCommit: Int?
         /// When the partner of a left time is final. Only for a join that looks back.
@@ -53,8 +53,8 @@ extension OperatorKind {
 
     /// Makes a version of each record of an upsert table, and of each row that a record deletes.
     ///
-    /// Output: the source's columns, the time from which the version counts, and a boolean that is false for a deletion.
-    /// That time is never more than the lateness behind the watermark, and no row is taken back.
+    /// Output: the source's columns, the time from which the version counts, and a boolean that is false for a
+    /// deletion. That time is never more than the lateness behind the watermark, and no row is taken back.
     package struct Versions: Hashable, Sendable, Codable {
         package var key: [Int]
         package var newestBy: Int?

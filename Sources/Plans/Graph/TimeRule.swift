@@ -8,7 +8,8 @@ package struct TimeRule: Hashable, Sendable, Codable {
         package var name: String
         /// The column's place in this version of the table. nil if this version lacks the column.
         package var place: Int?
-        /// If this version lacks the column: a version that has it as its event time, and so can read it from the records.
+        /// If this version lacks the column: a version that has it as its event time, and so can read it from the
+        /// records.
         package var reader: [TableSchema]?
 
         package init(name: String, place: Int) {

@@ -2,8 +2,8 @@
 /// key. Ordinarily, +1 replaces the key's row and −1 removes it. The weights here truncate the table, keep some columns
 /// unchanged, or make the replacement conditional.
 package enum UpsertWeight {
-    /// The row is alone in its batch, and its declared columns are NULL. Every worker gets it, and removes the rows that
-    /// came from its partition.
+    /// The row is alone in its batch, and its declared columns are NULL. Every worker gets it, and removes the rows
+    /// that came from its partition.
     package static var truncation: Int64 { .min }
 
     /// A truncation that removes only the rows of records below this offset, which is positive.

@@ -20,7 +20,8 @@ final class AddedColumnsParser: RecordParser {
     private var accepted: [Accepted] = []
 
     private enum Accepted {
-        /// The records from `first` up to the end of `records`. The first one begins at byte `position` of `size` bytes.
+        /// The records from `first` up to the end of `records`. The first one begins at byte `position` of `size`
+        /// bytes.
         case run(RawRecords, first: Int, position: Int, size: Int)
         case single(UnsafeRawBufferPointer, readable: Int, isTombstone: Bool)
     }

@@ -19,7 +19,8 @@ package enum ErasedRecord {
                 }
                 continue
             }
-            // Any of the rules may have judged the record. The reader of the mark knows which, and checks that rule's skew.
+            // Any of the rules may have judged the record. The reader of the mark knows which, and checks that rule's
+            // skew.
             for column in Set(rules.compactMap(\.column)) {
                 guard let reader: TableSchema = table.detached(column).reader?.first,
                     let time: Int64 = eventTime(of: value, appendTime, reader)

@@ -55,7 +55,8 @@ package struct Origins: Hashable, Sendable {
     var progress: [RuleProgress]?
     /// Whether ``RecordMarker/loaded`` has come. Only a table that waits for that mark notes it.
     package internal(set) var isLoaded: Bool = false
-    /// Set from a ``RecordMarker/hold`` on: the partition's watermark for operators, until the hold ends. No verdict depends on it.
+    /// Set from a ``RecordMarker/hold`` on: the partition's watermark for operators, until the hold ends. No verdict
+    /// depends on it.
     package internal(set) var heldWatermark: Int64?
     /// The append time of the last ``RecordMarker/copy``.
     var copyTime: Int64?
@@ -115,7 +116,8 @@ package struct Origins: Hashable, Sendable {
         recent = Recent(until: appendTime, least: min(recent?.least ?? .max, least))
     }
 
-    /// The writer of a table with a key has no more records. Such a table follows no origins, and no verdict depends on this.
+    /// The writer of a table with a key has no more records. Such a table follows no origins, and no verdict depends on
+    /// this.
     mutating func endWithoutOrigins() { hasEnded = true }
 
     /// The next records are judged by another column, whose watermark begins at this time. The origins stay.

@@ -1,5 +1,5 @@
-/// The key of a record that an `UPDATE` has computed from an earlier one. If a later record has replaced that row meanwhile,
-/// the table keeps the later one.
+/// The key of a record that an `UPDATE` has computed from an earlier one. If a later record has replaced that row
+/// meanwhile, the table keeps the later one.
 ///
 /// It is `0xFF`, `B`, and the earlier record's offset, in eight bytes with the lowest first.
 package enum RecordBasis {

@@ -45,12 +45,15 @@ package enum RecordMarker: Equatable, Sendable {
     case sweep(below: Int64)
     /// A record was erased here. This mark comes first, and tables of all rules know it. The record's own marks follow.
     case erased(hadMarks: Bool)
-    /// The erased record had this event time, so that the next ones are judged as before. It is for the same tables as a floor.
+    /// The erased record had this event time, so that the next ones are judged as before. It is for the same tables as
+    /// a floor.
     case passed(column: UInt64, time: Int64)
-    /// The source's first load of this partition is complete. See ``TableSchema/waitsForLoad``. It also ends a ``hold``.
+    /// The source's first load of this partition is complete. See ``TableSchema/waitsForLoad``. It also ends a
+    /// ``hold``.
     case loaded
-    /// A table that a view looks up has become incomplete, so the later events of its connection wait. In that table, the mark
-    /// says from when. In a table of events, it keeps the watermark where it is, so that no window closes without them.
+    /// A table that a view looks up has become incomplete, so the later events of its connection wait. In that table,
+    /// the mark says from when. In a table of events, it keeps the watermark where it is, so that no window closes
+    /// without them.
     case hold
     /// During a ``hold``: the rest of this append is what a second copy has found.
     case copy

@@ -12,7 +12,8 @@ package protocol RecordParser: AnyObject {
     /// Appends rows for the records from `first` on, as long as they are valid and quick to read. Returns how many, and
     /// moves `position` behind their bytes. All records together have `size` bytes.
     func addOrdinary(_ records: RawRecords, from first: Int, size: Int, position: inout Int) -> Int
-    /// Appends a row for any record, or returns why there is none. It may read `readable` bytes from the record's start.
+    /// Appends a row for any record, or returns why there is none. It may read `readable` bytes from the record's
+    /// start.
     func add(_ record: UnsafeRawBufferPointer, readable: Int, isTombstone: Bool) -> String?
     /// The columns of the rows since ``begin(appendTime:)``.
     func finish() -> [Column]

@@ -2,8 +2,8 @@
 // column changes at some offset, windows that were closed must stay closed. So the reader remembers which times the
 // earlier rules have already made late.
 
-/// How far a partition has come through the ``TableSchema/timeRules`` of its table, and what the former rules have left.
-/// `Int64.min` stands for no time.
+/// How far a partition has come through the ``TableSchema/timeRules`` of its table, and what the former rules have
+/// left. `Int64.min` stands for no time.
 struct RuleProgress: Hashable, Sendable, Codable {
     /// The place of the rule that the partition has reached.
     var rule: Int = 0
@@ -13,8 +13,9 @@ struct RuleProgress: Hashable, Sendable, Codable {
     var earliest: Int64 = .min
     /// Like `earliest`, but for the rule's ``TimeRule/closedColumn``.
     var closed: Int64 = .min
-    /// While the rule has another column than the table: what the accepted records say about the table's own column, and the
-    /// name of that column. No verdict depends on it. It tells the driver where the watermark of the next rule can begin.
+    /// While the rule has another column than the table: what the accepted records say about the table's own column,
+    /// and the name of that column. No verdict depends on it. It tells the driver where the watermark of the next rule
+    /// can begin.
     var ownTimes: Origins?
     var ownName: String?
 }

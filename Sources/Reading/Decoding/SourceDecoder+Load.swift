@@ -5,7 +5,8 @@ internal import Dataflow
 // watermarks: a table with a key has none until it is loaded, and afterwards a `LoadWatermark` if it has no event time.
 
 extension SourceDecoder {
-    /// A record that is ``RecordMarker/loaded``, ``RecordMarker/hold`` or ``RecordMarker/copy``, with its number in its batch.
+    /// A record that is ``RecordMarker/loaded``, ``RecordMarker/hold`` or ``RecordMarker/copy``, with its number in its
+    /// batch.
     typealias LoadMarker = (number: Int, mark: RecordMarker)
 
     /// Whether the table waits for a mark that the records below `position` do not have.
@@ -48,8 +49,8 @@ extension SourceDecoder {
         }
     }
 
-    /// Returns the watermark of the records from each number on. Only the records of a copy tell the hold's time, because
-    /// a change that the database has committed meanwhile counts from its own.
+    /// Returns the watermark of the records from each number on. Only the records of a copy tell the hold's time,
+    /// because a change that the database has committed meanwhile counts from its own.
     private func followHolds(_ marks: [LoadMarker], _ records: RawRecords) -> [(start: Int, watermark: Int64)] {
         var current: Int64 {
             (origins.copyTime == records.appendTime ? origins.heldWatermark : nil) ?? LoadWatermark.complete

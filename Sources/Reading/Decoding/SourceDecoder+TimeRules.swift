@@ -13,8 +13,9 @@ extension SourceDecoder {
         needs = wanted
     }
 
-    /// The partition's watermark for the table's operators, in microseconds since 1970, after the records below `position`.
-    /// Operators drop state behind it, so it waits for the records that amendments admit, and for those of other columns' rules.
+    /// The partition's watermark for the table's operators, in microseconds since 1970, after the records below
+    /// `position`. Operators drop state behind it, so it waits for the records that amendments admit, and for those of
+    /// other columns' rules.
     package func watermark(at position: Int64) -> Int64? {
         guard !isLoading(at: position) else { return nil }
         let time: Int64? =
@@ -51,7 +52,8 @@ extension SourceDecoder {
         }
     }
 
-    /// For a batch whose rule has another column than the table: keeps closed windows closed, and follows the table's own times.
+    /// For a batch whose rule has another column than the table: keeps closed windows closed, and follows the table's
+    /// own times.
     func judgeBesideOtherColumn(
         _ history: RuleHistory, _ columns: [Column], _ records: RawRecords, _ dead: DeadLetters,
         _ refused: inout Set<Int32>

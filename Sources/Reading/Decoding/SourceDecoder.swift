@@ -170,7 +170,8 @@ package final class SourceDecoder {
         fileprivate let dead: DeadLetters
     }
 
-    /// - Parameter values: those of just these records, as the table's present version reads them. Then they are only judged.
+    /// - Parameter values: those of just these records, as the table's present version reads them. Then they are only
+    ///   judged.
     package func decode(_ records: RawRecords, values: RecordValues? = nil) -> SourceBatch {
         finish(parse(records, values: values), records)
     }

@@ -166,7 +166,8 @@ package protocol RowWriter: AnyObject {
     /// What follows each row in a file or request. By default, a line end.
     var rowEnd: [UInt8] { get }
 
-    /// What makes one file or request of the rows, if that is more than putting them behind the header. By default, nil.
+    /// What makes one file or request of the rows, if that is more than putting them behind the header. By default,
+    /// nil.
     func packer() -> (any RowPacker)?
 }
 

@@ -3,8 +3,8 @@ package enum ColumnName {
     /// The longest name that a statement may have.
     static let bytesMax: Int = DerivedName.bytesMax
 
-    /// Lower-case letters, digits and underscores: `Order ID` and `orderId` become `order_id` and `orderid`. A name that is
-    /// too long for a statement loses its last words.
+    /// Lower-case letters, digits and underscores: `Order ID` and `orderId` become `order_id` and `orderid`. A name
+    /// that is too long for a statement loses its last words.
     package static func folded(_ title: String) -> String { cut(words(of: title), to: bytesMax) }
 
     private static func words(of title: String) -> String {
@@ -62,7 +62,8 @@ package enum ColumnName {
         "\"" + String(name.flatMap { $0 == "\"" ? "\"\"" : String($0) }) + "\""
     }
 
-    /// Words that the grammar does not accept as the name of a column or a table. A test tries each of PostgreSQL's keywords.
+    /// Words that the grammar does not accept as the name of a column or a table. A test tries each of PostgreSQL's
+    /// keywords.
     private static let reserved = Set(
         """
         all analyse analyze and any array as asc asymmetric authorization binary both case cast check collate collation \

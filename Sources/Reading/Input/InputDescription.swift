@@ -77,8 +77,8 @@ package struct InputDescription: Sendable {
         return texts
     }
 
-    /// Gives another type to each column that would accept one of these values and change it, as a number makes 8 of `008`.
-    /// Returns whether a column has got another type.
+    /// Gives another type to each column that would accept one of these values and change it, as a number makes 8 of
+    /// `008`. Returns whether a column has got another type.
     ///
     /// - Parameter rows: rows of ``withTextColumns``.
     package mutating func keepValues(of rows: Delta) -> Bool {
@@ -105,8 +105,9 @@ package struct InputDescription: Sendable {
         String(reason.prefix(300).map { $0.isNewline ? " " : $0 })
     }
 
-    /// Finds the layout by which a table with the columns reads the text. In CSV, the table must find the delimiter and the header
-    /// of the present ``layout``. It gets options for those that it would miss, as when all its columns have become text.
+    /// Finds the layout by which a table with the columns reads the text. In CSV, the table must find the delimiter and
+    /// the header of the present ``layout``. It gets options for those that it would miss, as when all its columns have
+    /// become text.
     package mutating func findLayout(_ text: UnsafeRawBufferPointer, _ isWhole: Bool) {
         func found(for table: TableSchema) -> InputLayout {
             table.logForm.layout(of: text, isWhole: isWhole, for: table) ?? table.logForm.assumedLayout(for: table)

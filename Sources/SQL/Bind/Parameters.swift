@@ -80,8 +80,8 @@ package final class Parameters: Sendable {
 
     func noteRoles() { state.withLock { $0.readsRoles = true } }
 
-    /// Whether a plan that depends on the ``fixed`` values holds for these. They are compared by their bytes, because `==`
-    /// takes some texts and numbers for others.
+    /// Whether a plan that depends on the ``fixed`` values holds for these. They are compared by their bytes, because
+    /// `==` takes some texts and numbers for others.
     package static func values(_ values: [Datum], have fixed: [Int: Datum]) -> Bool {
         fixed.allSatisfy { index, known in
             if known.isNull || values[index].isNull { return known.isNull && values[index].isNull }

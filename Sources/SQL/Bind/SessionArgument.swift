@@ -38,8 +38,8 @@ extension QueryPlan {
         return plan
     }
 
-    /// The plan with a parameter for the clock and for each value in its filters, and the values of these. So the plans of one
-    /// query for different clients become equal again.
+    /// The plan with a parameter for the clock and for each value in its filters, and the values of these. So the plans
+    /// of one query for different clients become equal again.
     package func withoutValues(clock: Int64) -> (plan: QueryPlan, values: [Datum]) {
         var values: [Datum] = []
         func parameter(_ value: Datum, _ type: DataType) -> Expression {
@@ -60,7 +60,8 @@ extension QueryPlan {
         return (plan, values)
     }
 
-    /// For `SELECT set_config(…), …` without FROM: a plan that gives the three arguments of each call. nil for other queries.
+    /// For `SELECT set_config(…), …` without FROM: a plan that gives the three arguments of each call. nil for other
+    /// queries.
     package var argumentsOfSetConfig: QueryPlan? {
         guard graph.nodes.count == 2, case .values(let rows) = graph.nodes[0].kind, rows.count == 1, limit == nil,
             offset == 0, case .project(let calls) = graph.nodes[1].kind, calls.count == columns.count, !calls.isEmpty,

@@ -1,4 +1,4 @@
-/// Finds the known name that is closest to an unknown one.
+/// Finds the known name that is closest to an unknown one, for the hint in an error about a misspelled name.
 package enum Suggestion {
     /// `Perhaps you meant "bids".`, if a name is close enough.
     package static func hint(for name: String, among names: [String]) -> String? {

@@ -1,5 +1,8 @@
 internal import Dataflow
 
+// Resolves a type's name in a statement, such as `varchar(20)` or `int[]`, to a `DataType` and its modifier. It checks
+// the modifiers as PostgreSQL does, and suggests a replacement for the types that Dataprism lacks.
+
 /// A type as SQL names it, with its modifier.
 struct SQLType {
     var type: DataType

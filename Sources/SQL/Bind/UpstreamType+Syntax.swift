@@ -1,7 +1,9 @@
 package import Dataflow
 
-/// SQL writes an upstream type as `upstream_type('money')`, `upstream_enum('severity', 'low', 'high')` or
-/// `mysql_enum('small', 'large')`.
+// Parses and prints the SQL names of *upstream types*: types of a source database that Dataprism holds as text. They
+// are written as `upstream_type('money')`, `upstream_enum('severity', 'low', 'high')` or `mysql_enum('small',
+// 'large')`.
+
 extension UpstreamType {
     /// nil if the syntax names another type.
     init?(_ syntax: TypeSyntax) throws(Failure) {

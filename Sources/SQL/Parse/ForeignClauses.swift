@@ -1,8 +1,8 @@
 internal import CPgQuery
 internal import Dataflow
 
-/// Writes clauses of other dialects in PostgreSQL's grammar, with names that mark them. Their words are not reserved, so
-/// this is done only for a text that PostgreSQL refuses.
+/// Writes clauses of other dialects in PostgreSQL's grammar, with names that mark them. Their words are not reserved,
+/// so this is done only for a text that PostgreSQL refuses.
 ///
 /// - `QUALIFY x` becomes `WINDOW mark AS (PARTITION BY x)`.
 /// - `lag(x) IGNORE NULLS` and `lag(x IGNORE NULLS)` become `lag(x, mark)`.

@@ -1,8 +1,10 @@
 internal import Dataflow
 
-/// A stored ``RelationIndex/definition``, such as `USING btree (a, lower(b) DESC) INCLUDE (c) WHERE d`, split into its parts.
+/// A stored ``RelationIndex/definition``, such as `USING btree (a, lower(b) DESC) INCLUDE (c) WHERE d`, split into its
+/// parts.
 ///
-/// The parts are ranges and not trees, because an index that is not unique may have expressions that nothing here can read.
+/// The parts are ranges and not trees, because an index that is not unique may have expressions that nothing here can
+/// read.
 struct IndexSyntax {
     /// The columns and expressions, without their orders.
     private(set) var keys: [Range<Int>] = []

@@ -1,6 +1,7 @@
 /// Restores the full names that libpg_query cuts to 63 bytes, and refuses them where no existing relation is meant.
 ///
-/// A full name is one quoted text, as in `"shop.orders.dead"` or `staged."shop.orders"`. The limit applies to each part.
+/// A full name is one quoted text, as in `"shop.orders.dead"` or `staged."shop.orders"`. The limit applies to each
+/// part.
 final class LongNames {
     private let text: [UInt8]
     private let tokens: ArraySlice<Token>

@@ -4,7 +4,8 @@ internal import Dataflow
 // several environments.
 
 extension SQLText {
-    /// The text with a value in the place of each `${name}`, except in comments. Within quotes, the value's own quotes are doubled.
+    /// The text with a value in the place of each `${name}`, except in comments. Within quotes, the value's own quotes
+    /// are doubled.
     package static func filling(_ text: String, with variables: [String: String]) throws(SQLError) -> String {
         let bytes: [UInt8] = Array(text.utf8)
         var tokens: ArraySlice<Token> = Lexer.tokens(bytes)[...]

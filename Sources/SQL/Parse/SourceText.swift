@@ -16,8 +16,9 @@ struct TextEdit {
 
 /// SQL text that was parsed, and is to be quoted or edited.
 ///
-/// A syntax tree knows only where each node begins. This type finds where a node ends, so that code outside the parser can
-/// work with ranges and never sees a token. It does not decide what a word means: callers pass locations from the tree.
+/// A syntax tree knows only where each node begins. This type finds where a node ends, so that code outside the parser
+/// can work with ranges and never sees a token. It does not decide what a word means: callers pass locations from the
+/// tree.
 struct SourceText {
     /// One identifier of a name such as `shop.orders.id`. The last one may be `*`.
     struct NamePart {
@@ -105,7 +106,8 @@ struct SourceText {
         token(at: location).flatMap { tokens[$0].isString ? tokens[$0].range : nil }
     }
 
-    /// The tree of the expression in `range`, with its locations in the whole text. nil if it is no supported expression.
+    /// The tree of the expression in `range`, with its locations in the whole text. nil if it is no supported
+    /// expression.
     func expression(in range: Range<Int>) -> ExpressionSyntax? {
         let own: ArraySlice<Token> = tokens[firstToken(from: range.lowerBound)..<firstToken(from: range.upperBound)]
         do throws(Failure) {
@@ -132,7 +134,8 @@ struct SourceText {
         return has(word: "table", at: index) ? tokens[index].range : nil
     }
 
-    /// Where `[AS] alias [(columns)]` ends, if it follows the name that ends at `end`. nil if something stands between them.
+    /// Where `[AS] alias [(columns)]` ends, if it follows the name that ends at `end`. nil if something stands between
+    /// them.
     func end(of alias: AliasSyntax, after end: Int) -> Int? {
         var index: Int = firstToken(from: end)
         if has(word: "as", at: index) { index += 1 }
@@ -212,7 +215,8 @@ struct SourceText {
         tokens[firstToken(from: location)...].first { $0.isWord(word, in: bytes) }?.range.upperBound
     }
 
-    /// Whether `NOT ENFORCED` follows a foreign key. The tree does not tell, because PostgreSQL 15's grammar lacks these words.
+    /// Whether `NOT ENFORCED` follows a foreign key. The tree does not tell, because PostgreSQL 15's grammar lacks
+    /// these words.
     func saysNotEnforced(_ constraint: ConstraintSyntax) -> Bool {
         guard constraint.target != nil else { return false }
         let rest: Range<Int> = firstToken(from: constraint.location)..<firstToken(from: constraint.end ?? bytes.count)

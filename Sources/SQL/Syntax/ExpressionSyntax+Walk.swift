@@ -2,7 +2,8 @@
 // the expression is bound.
 
 extension ExpressionSyntax {
-    /// The expressions directly below this one. Those of sub-queries and of windows belong to other scopes, and are left out.
+    /// The expressions directly below this one. Those of sub-queries and of windows belong to other scopes, and are
+    /// left out.
     private var operands: [ExpressionSyntax] {
         switch kind {
         case .column, .star, .null, .boolean, .integer, .number, .string, .parameter, .defaultValue, .input, .subquery,

@@ -61,7 +61,8 @@ struct CSVCutter {
         return chunk
     }
 
-    /// Whether a line is a whole record, as most are: each quote from `first` on opens or closes a field, or is doubled.
+    /// Whether a line is a whole record, as most are: each quote from `first` on opens or closes a field, or is
+    /// doubled.
     private func closesQuotes(_ base: UnsafeRawPointer, _ start: Int, _ first: Int, _ line: Int?) -> Bool {
         guard escape == nil, let line, line - start < RecordCutter.recordBytesMax else { return false }
         var (next, closed): (Int?, Int) = (first, start - 1)

@@ -218,7 +218,8 @@ struct CSVLayoutFinder {
         }
         let hasNumberAsName: Bool = schema.columns.contains { HeaderMatch.word($0.name).first?.isNumber == true }
         if !hasNumberAsName, values.contains(where: { $0.bytes[0] &- 0x30 <= 9 }) { return true }
-        // Names may look like values: `q1` like a number, and `paid` like a boolean. `2026` is one, unless a header is expected.
+        // Names may look like values: `q1` like a number, and `paid` like a boolean. `2026` is one, unless a header is
+        // expected.
         let columns: [String] = schema.columns.map(\.name) + (schema.lineage?.fields.aliases ?? [:]).keys
         let words: Set<String> = Set(columns.map(HeaderMatch.word)).subtracting([""])
         var names: Set<String> = Set(record.map(\.string)).filter { words.contains(HeaderMatch.word($0)) }

@@ -26,7 +26,8 @@ final class CSVReader: RecordReader {
     private let takesHourForYear: Bool
     /// For each column without a field: the value that a folder gives it. Empty if folders give none.
     private let folderTexts: [[UInt8]?]
-    /// If only delimiters and numbers differ from the log's form: whether each field is a number to convert. Else it is empty.
+    /// If only delimiters and numbers differ from the log's form: whether each field is a number to convert. Else it is
+    /// empty.
     private var respelled: [Bool] = []
     /// The same conversion, described for the vectorized code in C. nil if that code cannot handle the layout.
     private var spelling: dp_spelling?
@@ -90,7 +91,8 @@ final class CSVReader: RecordReader {
         return unescaped.withUnsafeBytes { appendUnescaped($0, to: &bytes) }
     }
 
-    /// Sets ``unescaped`` to the record with doubled quotes in place of escaped ones. Returns false if it has no escapes.
+    /// Sets ``unescaped`` to the record with doubled quotes in place of escaped ones. Returns false if it has no
+    /// escapes.
     private func unescape(_ record: UnsafeRawBufferPointer) -> Bool {
         guard let escape = layout.escape, record.contains(escape) else { return false }
         unescaped.removeAll(keepingCapacity: true)

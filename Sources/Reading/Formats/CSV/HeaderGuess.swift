@@ -91,7 +91,8 @@ struct HeaderGuess {
             && !words(of: next, aboveValuesIn: columns).isEmpty
     }
 
-    /// Whether `lower` has names within groups, or units. A record of data must not be taken for that, because it would be lost.
+    /// Whether `lower` has names within groups, or units. A record of data must not be taken for that, because it would
+    /// be lost.
     private func continuesHeader(_ lower: [FieldText], below upper: [FieldText], _ columns: [Column]) -> Bool {
         let words: [String] = words(of: lower, aboveValuesIn: columns)
         let leavesOutFilledColumn: Bool = columns.contains { $0.isFilled && lower[$0.index].isBlank }

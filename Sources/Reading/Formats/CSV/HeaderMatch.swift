@@ -65,7 +65,8 @@ struct HeaderMatch {
         return fields.count == columns.count ? fields : nil
     }
 
-    /// The titles in a header of two rows. A spreadsheet saves a cell that spans several columns only in the first of them.
+    /// The titles in a header of two rows. A spreadsheet saves a cell that spans several columns only in the first of
+    /// them.
     static func titles(upper: [String], lower: [String]) -> [String] {
         var group = ""
         return (0..<max(upper.count, lower.count)).map { index in

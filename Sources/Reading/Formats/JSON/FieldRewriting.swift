@@ -6,7 +6,8 @@ package struct FieldRewriting: Sendable {
     private var names: [[UInt8]: [UInt8]] = [:]
     private let isJSON: Bool
 
-    /// nil if the next version reads all such records as they are: no column is dropped, and no name goes to another column.
+    /// nil if the next version reads all such records as they are: no column is dropped, and no name goes to another
+    /// column.
     package init?(from former: TableSchema, to next: TableSchema) {
         guard let lineage: Lineage = next.lineage, lineage.predecessor == former.id else { return nil }
         isJSON = former.format == .json

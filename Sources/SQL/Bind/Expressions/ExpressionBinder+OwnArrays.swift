@@ -15,7 +15,8 @@ extension ExpressionBinder {
             case orders
         }
 
-        /// For each of the first operands: whether it is an array, and not one element. Further operands have other types.
+        /// For each of the first operands: whether it is an array, and not one element. Further operands have other
+        /// types.
         let areArrays: [Bool]
         let comparison: Comparison
     }
@@ -36,7 +37,8 @@ extension ExpressionBinder {
     ]
 
     /// The operands with which a function or an operator of arrays gives the right result for their own type. Those of
-    /// other functions and types stay as they are. If the result is such an array too, its type is noted for `location`.
+    /// other functions and types stay as they are. If the result is such an array too, its type is noted for
+    /// `location`.
     func withOwnElements(_ given: [Bound], for name: String, at location: Int) throws(Failure) -> [Bound] {
         guard let use: ArrayUse = Self.arrayUses[name], given.count >= use.areArrays.count else { return given }
         let values: [Bound] = Array(given.prefix(use.areArrays.count))

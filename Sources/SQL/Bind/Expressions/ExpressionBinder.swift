@@ -54,7 +54,8 @@ final class ExpressionBinder {
     let outer: OuterFrame?
     /// Records which column each name stands for.
     var recorder: ReferenceRecorder?
-    /// The indexes of the scope's columns by their names, so that a list of all columns of a wide table binds in linear time.
+    /// The indexes of the scope's columns by their names, so that a list of all columns of a wide table binds in linear
+    /// time.
     private lazy var indexesByName: [String: [Int]] = Dictionary(grouping: scope.columns.indices) {
         scope.columns[$0].name
     }

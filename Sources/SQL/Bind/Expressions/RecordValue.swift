@@ -70,7 +70,8 @@ struct RecordValue {
         }
     }
 
-    /// For a row with a field that is a row, an address or an enum: the rank of a row that has that field's rank instead.
+    /// For a row with a field that is a row, an address or an enum: the rank of a row that has that field's rank
+    /// instead.
     private var rankByRanksOfFields: Expression {
         get throws(Failure) {
             try .sharing([Bound(expression: text, location: -1)], uses: fields.count + 1) { row throws(Failure) in

@@ -17,8 +17,8 @@ enum SystemColumns {
         "ctid": "tid", "xmin": "xid", "xmax": "xid", "cmin": "xid", "cmax": "xid", "tableoid": "oid",
     ]
 
-    /// A page has 16 offsets of all partitions, and uncommitted rows have pages from 2³⁰ on. The page stays below 2³¹ and the row
-    /// below 2¹⁵, because DuckDB reads them as signed numbers.
+    /// A page has 16 offsets of all partitions, and uncommitted rows have pages from 2³⁰ on. The page stays below 2³¹
+    /// and the row below 2¹⁵, because DuckDB reads them as signed numbers.
     fileprivate static let rowID: String =
         "(a / 16 % 1073741824 + a / 4611686018427387904 * 1073741824) * 65536 + a % 16 * 1024 + b + 1"
 

@@ -9,7 +9,8 @@ extension UpstreamType {
     private enum Equality {
         /// The values also compare as texts with constants, other texts and patterns.
         case ofTexts
-        /// Each value prints in one way, but the database reads other spellings too. So only two of its values can be compared.
+        /// Each value prints in one way, but the database reads other spellings too. So only two of its values can be
+        /// compared.
         case withinType
         case unknown
     }
@@ -43,7 +44,8 @@ extension UpstreamType {
         }
     }
 
-    /// The type of a value that is computed from values of this type. MySQL sorts only an enum's column itself by its labels.
+    /// The type of a value that is computed from values of this type. MySQL sorts only an enum's column itself by its
+    /// labels.
     var ofComputedValue: UpstreamType { kind == .mysqlEnum ? .unorderedEnum : self }
 
     /// The type that values of these types have together. nil unless one is an upstream type and none is a plain text.
@@ -84,8 +86,9 @@ extension UpstreamType {
         }
     }
 
-    /// MySQL compares the texts of an enum by the column's collation, which usually ignores the case of letters, accents and
-    /// trailing blanks. This refuses the labels and constants for which that could give another result than their bytes do.
+    /// MySQL compares the texts of an enum by the column's collation, which usually ignores the case of letters,
+    /// accents and trailing blanks. This refuses the labels and constants for which that could give another result than
+    /// their bytes do.
     static func checkCollation(of operands: [Bound], forEquality: Bool, at location: Int) throws(Failure) {
         let labels: [String] = operands.compactMap(\.upstreamType).filter { $0.kind == .mysqlEnum }.flatMap(\.labels)
         guard !labels.isEmpty else { return }
@@ -138,7 +141,8 @@ extension UpstreamType {
         }
     }
 
-    /// The enum by whose labels `<` and the like compare these operands. nil if they compare as texts, as MySQL's enums do.
+    /// The enum by whose labels `<` and the like compare these operands. nil if they compare as texts, as MySQL's enums
+    /// do.
     static func order(comparing operands: [Bound]) throws(Failure) -> EnumType? {
         let types: [TypeModifier] = operands.compactMap(\.ownType)
         guard !types.allSatisfy({ $0.upstreamType?.kind == .mysqlEnum }), let common: UpstreamType = common(of: types)
@@ -149,7 +153,8 @@ extension UpstreamType {
         return order
     }
 
-    /// The operands of an operator, with the ranks of labels where their order counts. nil if none has an upstream type.
+    /// The operands of an operator, with the ranks of labels where their order counts. nil if none has an upstream
+    /// type.
     static func compared(_ operands: [Bound], by symbol: String) throws(Failure) -> [Bound]? {
         guard let own: Bound = operands.first(where: { $0.upstreamType != nil }) else { return nil }
         guard orderOperators.contains(symbol),

@@ -45,8 +45,8 @@ package struct PolicyCheck {
         return after.entry(last.id).map { Successor(relation: $0, names: names) }
     }
 
-    /// The condition with the new names of its own relation's columns. It forgets the columns of a table that are dropped.
-    /// A view knows its columns only by name, so its policy refuses all readers while one is missing.
+    /// The condition with the new names of its own relation's columns. It forgets the columns of a table that are
+    /// dropped. A view knows its columns only by name, so its policy refuses all readers while one is missing.
     package func following(_ condition: RowCondition, on old: Relation, _ new: Successor) -> RowCondition {
         var followed: RowCondition = condition
         followed.columns = condition.columns.compactMapValues { new.names[$0] ?? (old.schema == nil ? $0 : nil) }
@@ -102,8 +102,8 @@ package struct PolicyCheck {
 
     /// The condition with the same meaning after the change. nil if there is none.
     ///
-    /// Queries may get the old versions for a while. So it has no name that stands for something else in those: the new names
-    /// are qualified, and none of them may be taken by another column or relation before the change.
+    /// Queries may get the old versions for a while. So it has no name that stands for something else in those: the new
+    /// names are qualified, and none of them may be taken by another column or relation before the change.
     package func rewriting(_ condition: RowCondition, on old: Relation, _ new: Successor) -> RowCondition? {
         guard case .success(let former) = Result(catching: { try BoundCondition(condition, on: old, before) }),
             former.ownColumns(of: old).allSatisfy({ new.names[$0] != nil })

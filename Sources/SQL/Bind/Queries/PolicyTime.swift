@@ -4,7 +4,8 @@ internal import Dataflow
 // did so in policies, a client could keep a transaction open to go on reading new rows after its access has expired.
 
 extension Expression {
-    /// `now()` as a policy reads it. Unless ``BoundStatement/withPolicies(at:)`` replaces it, it is the statement's `now()`.
+    /// `now()` as a policy reads it. Unless ``BoundStatement/withPolicies(at:)`` replaces it, it is the statement's
+    /// `now()`.
     static let nowInPolicy: Expression = .call("now()", [.literal(.boolean(true), type: .boolean)], type: .timestamptz)
 
     fileprivate func withPolicies(at time: Int64) -> Expression {

@@ -57,7 +57,8 @@ extension QueryBinder {
             }
         }
 
-        /// The comparison that says the same as one of a difference of times, such as `a.at - b.at >= INTERVAL '1 hour'`.
+        /// The comparison that says the same as one of a difference of times, such as `a.at - b.at >= INTERVAL '1
+        /// hour'`.
         init?(solving condition: Expression, over types: [DataType], _ left: Side, _ right: Side) {
             let bounds: [TimeBound] = TimeBound.all(in: condition)
             guard bounds.count == 1, bounds[0].isExact else { return nil }

@@ -40,8 +40,8 @@ extension QueryBinder {
         syntax.calls.count == 1 && syntax.calls[0].name == "unnest" && syntax.calls[0].arguments.count == 1
     }
 
-    /// The columns that a column of `unnest` stands for: the fields of its rows, if these have names of their own or from
-    /// a definition. nil if it stays one column.
+    /// The columns that a column of `unnest` stands for: the fields of its rows, if these have names of their own or
+    /// from a definition. nil if it stays one column.
     static func fields(ofUnnested column: Scope.Column, at place: Int, _ definition: [ColumnSyntax]) throws(Failure)
         -> [RecordField]?
     {

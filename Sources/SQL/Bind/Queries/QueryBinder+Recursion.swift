@@ -20,8 +20,8 @@ extension QueryBinder {
         return try recursive(table, query, isAll, parts.dropLast(), last, at: location)
     }
 
-    /// A part of a table, with a column after its own for each of the `outers`, which are values of the query around it.
-    /// The table is made once for all such values, so the part may only compare them with its columns.
+    /// A part of a table, with a column after its own for each of the `outers`, which are values of the query around
+    /// it. The table is made once for all such values, so the part may only compare them with its columns.
     private func carrying(_ outers: [Int], _ part: BoundQuery, at location: Int) throws(Failure) -> BoundQuery {
         if part.plan.outerColumns.isEmpty { return part }
         let around: Plan = rows("", []).plan

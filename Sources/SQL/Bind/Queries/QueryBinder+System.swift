@@ -35,7 +35,8 @@ extension QueryBinder {
         return (.project(rows, rows.columns + [.system(SystemSignature.toOID, names, type: .bigint)]), columns)
     }
 
-    /// A whole query, with the texts of its columns of types such as `regclass`. They are still ordered by their values.
+    /// A whole query, with the texts of its columns of types such as `regclass`. They are still ordered by their
+    /// values.
     func printed(_ query: BoundQuery) throws(Failure) -> BoundQuery {
         guard query.columns.contains(where: \.label.printsOtherwise) else { return query }
         let binder: ExpressionBinder = ExpressionBinder(scope: Scope(), clause: "SELECT", queries: self)

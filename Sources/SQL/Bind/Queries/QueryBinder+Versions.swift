@@ -6,8 +6,8 @@ internal import Dataflow
 
 extension QueryBinder {
     struct Versions {
-        /// The written columns, and hidden ones: the number of the version's transaction if the table has such numbers, and
-        /// the two that ``OperatorKind/Versions`` adds.
+        /// The written columns, and hidden ones: the number of the version's transaction if the table has such numbers,
+        /// and the two that ``OperatorKind/Versions`` adds.
         var source: Source
         /// The written columns, over those of the table.
         var values: [Expression]
@@ -16,8 +16,8 @@ extension QueryBinder {
         var names: [String]
         var table: TableSchema
 
-        /// For each type, the types to which a cast gives equal results exactly for equal values. The date of a timestamp
-        /// does not, so the versions of different keys would be taken for those of one.
+        /// For each type, the types to which a cast gives equal results exactly for equal values. The date of a
+        /// timestamp does not, so the versions of different keys would be taken for those of one.
         private static let oneToOneCasts: [DataType: Set<DataType>] = [
             .smallint: [.integer, .bigint, .numeric, .real, .double, .text],
             .integer: [.smallint, .bigint, .numeric, .double, .text], .bigint: [.smallint, .integer, .numeric, .text],

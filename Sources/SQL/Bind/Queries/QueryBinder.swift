@@ -570,8 +570,8 @@ final class QueryBinder {
 }
 
 extension Catalog {
-    /// The ``Relation/passesStyleOn`` of the view that is being compiled. A version that only follows a change of its inputs
-    /// must compute what the old version did.
+    /// The ``Relation/passesStyleOn`` of the view that is being compiled. A version that only follows a change of its
+    /// inputs must compute what the old version did.
     var newViewPassesStyleOn: Bool {
         guard keepsPlugins, let old: Relation = replaced.flatMap({ self[$0] }), old.isQueryable else { return true }
         return old.passesStyleOn == true

@@ -186,7 +186,8 @@ extension RowCondition {
 
     /// Binds the condition. The client's search path, time zone and tables of WITH do not affect it.
     ///
-    /// - Parameter recorder: gets the references. Those to the relation's own row have the read ``ColumnOrigin/ownRow``.
+    /// - Parameter recorder: gets the references. Those to the relation's own row have the read
+    ///   ``ColumnOrigin/ownRow``.
     func bind(
         over given: [Scope.Column], of relation: Relation, for reader: Restriction, _ outer: QueryBinder,
         checksOwners: Bool = true, recorder: ReferenceRecorder? = nil
@@ -239,8 +240,8 @@ extension RowCondition {
 
     /// Checks the text of a new condition, which is read under the settings of its author's session.
     package init(_ text: String, on relation: Relation, _ catalog: Catalog, style: TextStyle) throws(Failure) {
-        // The map may have more columns than the condition uses. It must equal the one that earlier releases have stored
-        // for this text, because a release compares the policies of its file with these.
+        // The map may have more columns than the condition uses. It must equal the one that earlier releases have
+        // stored for this text, because a release compares the policies of its file with these.
         let source = SourceText(text)
         let words = Set(source.words)
         let named: [String] = relation.columns.map(\.name).filter {

@@ -115,8 +115,8 @@ final class OuterFrame {
     /// The marks of this frame and all outer ones.
     var marks: [Position] { [(correlations.count, binder.references.count)] + (binder.outer?.marks ?? []) }
 
-    /// Whether all that these expressions read of outer queries are a function's parameters. For an aggregate, those are
-    /// constants.
+    /// Whether all that these expressions read of outer queries are a function's parameters. For an aggregate, those
+    /// are constants.
     func hasOnlyParameters(in expressions: [Expression]) -> Bool {
         guard binder.values == nil else { return true }
         guard let outer: OuterFrame = binder.outer else { return false }

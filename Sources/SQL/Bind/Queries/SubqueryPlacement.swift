@@ -437,7 +437,8 @@ struct SubqueryPlacement {
         return (.column(first, type: .bigint), .column(first + 1, type: .bigint), first)
     }
 
-    /// Counts become 0 or 1 before they meet the outer rows, or all of these would change with each row that is counted.
+    /// Counts become 0 or 1 before they meet the outer rows, or all of these would change with each row that is
+    /// counted.
     private static func steady(_ counts: Plan, _ shown: [Expression]) -> Plan {
         .project(counts, shown)
     }

@@ -30,8 +30,8 @@ extension Catalog {
         return isShared ? "\"\(table.name)\" shares topic \"\(schema.topic)\" with another table" : nil
     }
 
-    /// The constraints and unique indexes that a release up to 0.6.0 has accepted although rows can bypass them. Each name
-    /// has the reason why it is not enforced.
+    /// The constraints and unique indexes that a release up to 0.6.0 has accepted although rows can bypass them. Each
+    /// name has the reason why it is not enforced.
     package func unenforcedRules(of relation: Relation) -> [String: String] {
         guard relation.inactive == nil else { return [:] }
         var reasons: [String: String] = [:]

@@ -131,8 +131,8 @@ struct ConstraintBinder {
         }
     }
 
-    /// The text of a check as it is stored, and the columns that it reads. All writers read that text in UTC, so it has its
-    /// constants written out as the session reads them.
+    /// The text of a check as it is stored, and the columns that it reads. All writers read that text in UTC, so it has
+    /// its constants written out as the session reads them.
     private func condition(_ check: ExpressionSyntax, of syntax: ConstraintSyntax) throws(Failure)
         -> (text: String, columns: [Int])
     {
@@ -154,8 +154,8 @@ struct ConstraintBinder {
         return (catalog.withQualifiedTypes(stored), read)
     }
 
-    /// Whether the old version has a check of this name that depends on the settings. That check has always been read in UTC,
-    /// and a new version repeats it under the table's own settings.
+    /// Whether the old version has a check of this name that depends on the settings. That check has always been read
+    /// in UTC, and a new version repeats it under the table's own settings.
     private func repeatsCheckInUTC(named name: String) -> Bool {
         guard let old: Relation = catalog.replaced.flatMap({ catalog[$0] }),
             let former: String = old.constraints?.first(where: { DerivedName.fitting($0.name) == name })?.check

@@ -2,8 +2,8 @@ internal import Dataflow
 
 /// Refuses to let rows wait for a watermark that input without records would hold back for ever.
 ///
-/// A watermark passes a silent partition or a finished file only by a mark in the table's topic, and an external table has
-/// no topic in the log. See docs/decisions/0134-history-and-finished-input.md.
+/// A watermark passes a silent partition or a finished file only by a mark in the table's topic, and an external table
+/// has no topic in the log. See docs/decisions/0134-history-and-finished-input.md.
 enum ExternalWatermarks {
     /// With this `idle_timeout`, an external table states that its watermark may wait for all its partitions.
     static let noTimeout: String = "none"

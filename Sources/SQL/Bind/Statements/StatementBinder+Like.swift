@@ -54,7 +54,8 @@ extension StatementBinder {
         return .create(deployment, ifNotExists: ifNotExists)
     }
 
-    /// The statement and its settings, such that copied defaults and generated columns mean what they do in their tables.
+    /// The statement and its settings, such that copied defaults and generated columns mean what they do in their
+    /// tables.
     ///
     /// - Parameter copied: by the name of each copied column, the settings of its table.
     private func keepingMeaning(of text: String, copied: [String: TextStyle]) throws(Failure) -> (String, TextStyle) {

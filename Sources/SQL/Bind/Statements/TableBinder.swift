@@ -461,8 +461,8 @@ extension TableSchema {
 }
 
 extension TableSchema {
-    /// Notes whether the log will tell the end of the table's first load, and the order of its commits. A new version of a table
-    /// has the records of the former one, so it expects what that has expected.
+    /// Notes whether the log will tell the end of the table's first load, and the order of its commits. A new version
+    /// of a table has the records of the former one, so it expects what that has expected.
     fileprivate mutating func expectMarks(
         of source: ConnectorDescription.Source, after old: TableSchema?, _ catalog: Catalog
     ) {

@@ -1,9 +1,12 @@
 internal import Dataflow
 
-/// Changes of columns under which every old record keeps its verdict: an added, renamed or dropped column, a dropped NOT NULL,
-/// and another default. The new version judges old records by the columns of their time. See ``Succession``.
+// Handles the changes of a table's columns under which every old record keeps its *verdict*, that is, stays accepted or
+// refused: an added, renamed or dropped column, a dropped NOT NULL, and another default. The new version of the table
+// then judges old records by the columns of their time. See `Succession`.
+
 extension TableVersion {
-    /// Whether the change is one of those, or leaves the columns as they are.
+    /// Whether every old record keeps its verdict under this change. That includes a change that leaves the columns as
+    /// they are.
     var keepsVerdicts: Bool {
         guard case .table = old.kind, mayKeepVerdicts, !judgesAgain, new.options["storage"] != "virtual",
             new.format != .native,
@@ -17,7 +20,8 @@ extension TableVersion {
     private func keepsVerdicts(ofColumn index: Int) -> Bool {
         let column: ColumnSchema = new.columns[index]
         guard let origin: Int = origins[index] else {
-            // Until the switch, records would be read by the former columns, which ignore a field that had another meaning.
+            // Until the switch, records would be read by the former columns, which ignore a field that had another
+            // meaning.
             let takenNames: [String] = (was.lineage?.retired ?? []) + reused + was.columns.map(\.name)
             if isCopied, takenNames.contains(where: { $0.lowercased() == column.name.lowercased() }) { return false }
             return column.generated == nil && (column.isNullable || column.defaultValue != nil)
@@ -26,7 +30,8 @@ extension TableVersion {
         guard column.type == former.type, column.valueModifier == former.valueModifier, keepsValues(index),
             (column.generated == nil) == (former.generated == nil)
         else { return false }
-        // The present version computes a generated column for records of all schema versions, and names it in dead letters.
+        // The present version computes a generated column for records of all schema versions, and names it in dead
+        // letters.
         if column.generated != nil { return column.name == former.name && column.isNullable == former.isNullable }
         if column.isNullable != former.isNullable, former.isNullable || mayRefuseConversion(ofFormer: origin) {
             return false
@@ -65,7 +70,8 @@ extension TableVersion {
             + (was.columns.count..<was.sourceColumns.count).map { $0 }
     }
 
-    /// Gives the new version its schema versions, and a ``Succession`` if it would read a record in another way than the old version.
+    /// Gives the new version its schema versions, and a ``Succession`` if it would read a record in another way than
+    /// the old version.
     func keepVerdicts(in lineage: inout Lineage) {
         let retired: [String] = lineage.retired
         lineage.schemaVersions = (was.lineage?.schemaVersions ?? []).map { extend($0, retired: retired) }

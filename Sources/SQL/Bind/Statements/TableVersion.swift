@@ -1,12 +1,15 @@
 internal import Dataflow
 
-/// Makes a table the next version of another one: it reads the same topic, and knows how the old records are read.
+/// Works out how a changed table follows its previous version. Both read the same topic, so the new version must know
+/// how to read the old records. This type matches the new columns with the old ones, and derives the new version's
+/// ``Lineage`` and the state that it can inherit.
 struct TableVersion {
     let old: Relation
     let was: TableSchema
     let new: TableSchema
     let origins: [Int?]
-    /// For `ALTER TABLE`, the rows that are there keep their values. A file says how all records are read.
+    /// Whether the change comes from `ALTER TABLE`, under which existing rows keep their values. Otherwise it comes
+    /// from a file of definitions, which says how all records are read.
     let isAltered: Bool
     /// Whether all nodes know ``Succession``.
     let mayKeepVerdicts: Bool
@@ -90,7 +93,8 @@ struct TableVersion {
             == former.generated ?? .column(origin, type: former.type)
     }
 
-    /// A column has its old name, or the user has said which it was. Else it is guessed from its place and its type.
+    /// Finds the old column of each new one: by its name, or by what the user has said, or else by its place and its
+    /// type.
     private static func match(_ new: [ColumnSchema], _ old: [ColumnSchema], _ said: [String: String]) -> [Int?] {
         let gone: [Int] = old.indices.filter { place in !new.contains { $0.name == old[place].name } }
         return new.enumerated().map { place, column in
@@ -298,7 +302,7 @@ extension ColumnSchema {
 }
 
 extension Inheritance {
-    /// The same from the version that the former one inherits from.
+    /// Returns this inheritance as seen from the version that the former one inherits from.
     func following(_ first: Inheritance) -> Inheritance {
         var successor: Inheritance = first
         successor.operators = operators.mapValues { first.operators[$0] ?? $0 }

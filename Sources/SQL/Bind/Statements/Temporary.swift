@@ -1,9 +1,10 @@
 package import Dataflow
 
-/// Temporary tables and views. A session adds its own to the catalog that its statements are bound against.
+/// Support for temporary tables and views, which live in the schema `pg_temp` and belong to one session. The session
+/// adds its own to the catalog that its statements are bound against, so they never enter the cluster's catalog.
 package enum Temporary {
     package static let schema: String = "pg_temp"
-    /// Their numbers, and so their OIDs, are far from those of other relations.
+    /// The numbers of temporary relations begin here, so that their OIDs are far from those of other relations.
     fileprivate static let firstNumber: Int = 1 << 29
     fileprivate static let endingOption: String = "on_commit"
 
@@ -40,7 +41,7 @@ extension Catalog {
 }
 
 extension TableSchema {
-    /// Its records stay in its session, under a name that no topic can have.
+    /// Makes this a temporary table. Its records stay in its session, under a name that no topic can have.
     mutating func makeTemporary(_ create: CreateTableSyntax, _ catalog: Catalog) throws(Failure) {
         if let option: OptionSyntax = create.options.first(where: { !StorageParameters.has($0) }) {
             throw .unsupported("option \"\(option.name)\" of a temporary table", at: option.location)

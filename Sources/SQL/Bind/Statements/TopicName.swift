@@ -1,10 +1,12 @@
 package import Dataflow
 
-/// Chooses the topic of a table whose statement names no topic.
+/// Chooses the topic in the log that holds a new table's records. Usually it has the table's name. But that name may be
+/// taken, or may not be valid for a topic, and a new version of a table normally keeps the old version's topic.
 package enum TopicName {
     private static let bytesMax: Int = 200
 
-    /// A new version keeps the topic. But virtual topics are read for their table's columns, so other ones need their own.
+    /// A new version keeps the topic. But virtual topics are read for their table's columns, so other ones need their
+    /// own.
     static func of(
         _ table: NameSyntax, _ options: TableOptions, _ columns: [ColumnSchema], after old: TableSchema?,
         _ catalog: Catalog
@@ -22,13 +24,14 @@ package enum TopicName {
         return "\(valid(table.text))-\(catalog.nextOperator)"
     }
 
-    /// It is the table's full name, if a topic can be called so and no other table has it.
+    /// Returns the table's full name, if a topic can have that name and no other table has that topic.
     static func of(_ table: NameSyntax, _ options: TableOptions, _ catalog: Catalog) -> String {
         // That topic is in another system, which knows no schemas.
         if options.connector == "kafka" { return table.name }
         let name: String = valid(table.text)
         let others: [Relation] = catalog.relations(with: .topic(name))
-        // Pushes to the new table's name would reach a user who has chosen that topic. `TableBinder` refuses the table then.
+        // Pushes to the new table's name would reach a user who has chosen that topic. `TableBinder` refuses the table
+        // then.
         let isClaimed: Bool = others.contains { other in
             other.owner != nil && other.schema.map { valid($0.lineage?.first?.label ?? $0.name) } != name
         }
@@ -53,7 +56,8 @@ package enum TopicName {
             + "so \"\(table.name)\" reads topic \"\(table.topic)\""
     }
 
-    /// Two Kafka clusters may have topics of one name, and a topic may be both copied and read in place. The second source then gets another name in the log.
+    /// Two Kafka clusters may have topics of one name, and a topic may be both copied and read in place. The second
+    /// source then gets another name in the log.
     static func keepApart(_ table: inout TableSchema, after old: TableSchema?, _ catalog: Catalog) {
         guard table.connector == "kafka", table.options["kafka_topic"] == nil else { return }
         func cluster(_ own: TableSchema?) -> String? { own.flatMap { catalog.state.connected($0.options)["brokers"] } }
@@ -70,7 +74,8 @@ package enum TopicName {
         }
     }
 
-    /// Other bytes become `_`. A hash then keeps names apart, and gives the same name the same topic again.
+    /// Returns a valid topic name. Forbidden bytes become `_`, and an appended hash then keeps different names apart
+    /// and gives the same name the same topic again.
     static func valid(_ name: String) -> String {
         let bytes: [UInt8] = name.utf8.map { byte in
             let isAllowed: Bool =

@@ -1,6 +1,7 @@
 internal import Dataflow
 
-/// The options of a materialized view, read from its `WITH (…)` and from `EMIT ON WINDOW CLOSE`.
+/// Reads the options of a materialized view from its `WITH (…)` and from `EMIT ON WINDOW CLOSE`, and adds the operators
+/// that they call for, such as those that show a window only once it is closed.
 struct ViewOptions {
     private(set) var memory: Int?
     private(set) var freshness: Int64?
@@ -74,7 +75,8 @@ struct ViewOptions {
         return try unknown.lower(plan.mayWait ? try completeWindows(rows, of: plan, unknown) : rows, of: plan)
     }
 
-    /// Finds when the windows of a plan with recorded functions close. With `EMIT ON WINDOW CLOSE`, they wait for all answers.
+    /// Finds when the windows of a plan with recorded functions close. With `EMIT ON WINDOW CLOSE`, they wait for all
+    /// answers.
     private mutating func completeWindows(_ rows: Plan, of plan: Plan, _ unknown: UnknownRows) throws(Failure) -> Plan {
         let lowering: Lowering = unknown.lowering
         guard let location: Int = emitsOnClose ?? keep?.location, case let fixed = try unknown.withoutAnswers(plan),
@@ -116,7 +118,8 @@ struct ViewOptions {
 }
 
 extension Deployment {
-    /// A view that waits for a watermark may stay empty for a reason that few would think of.
+    /// Returns a notice for a view that waits for the watermark of a table that gets pushes, because such a view may
+    /// stay empty for a reason that few would think of.
     func watermarkNotice(_ catalog: Catalog) -> String? {
         for node in graph.nodes {
             guard case .watermark(let tables) = node.kind else { continue }

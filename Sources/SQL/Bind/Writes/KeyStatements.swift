@@ -1,6 +1,10 @@
 package import Dataflow
 
-/// The statements with which a session enforces keys. They are given values, each once, in the first columns of their rows.
+// Generates the SQL with which a session enforces unique keys and foreign keys: queries that look for duplicate or
+// missing values, and the writes of actions such as ON DELETE CASCADE. The session passes the values to check as the
+// rows of a table of WITH, each value once, in the first columns. The file also has the queries that check existing
+// rows against a new constraint.
+
 extension TableKey {
     fileprivate static let given: String = "_dataprism_given"
 
@@ -41,7 +45,8 @@ extension TableKey {
         "SELECT \(givenColumns) FROM \(Self.given) WHERE NOT EXISTS (SELECT FROM \(SQLText.qualified(table)) WHERE \(matching(values)))"
     }
 
-    /// Does the action of a foreign key to the rows that have the values. After an update, the new values follow the old ones.
+    /// Does the action of a foreign key to the rows that have the values. After an update, the new values follow the
+    /// old ones.
     package func applying(_ action: String, to values: [Delta]) -> String {
         let rest: String = "\(Self.given) WHERE \(matching(values))"
         if action == "CASCADE", values[0].columns.count == parts.count {
@@ -55,7 +60,8 @@ extension TableKey {
 }
 
 extension Relation {
-    /// Looks for a row that breaks the constraint or index with this name. `rows` is SQL for the rows, if not the table's own.
+    /// Looks for a row that breaks the constraint or index with this name. `rows` is SQL for the rows, if not the
+    /// table's own.
     package func check(of name: String, _ catalog: Catalog, rows: String? = nil) -> ReleaseDraft.Check? {
         let source: String = rows ?? SQLText.qualified(self)
         let from: String = "FROM \(source) AS \(SQLText.typed(localName))"

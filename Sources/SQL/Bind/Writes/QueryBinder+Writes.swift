@@ -1,6 +1,9 @@
 internal import Dataflow
 
-/// What the queries of writes need.
+// Helpers for the queries inside INSERT, UPDATE and DELETE. `WriteBinder` expresses each part of a write, such as
+// RETURNING, as a query. Some of these read *given rows*, which the session supplies when the statement runs, each with
+// its position. The file also converts values to the types of the columns that they are assigned to.
+
 extension QueryBinder {
     /// Lets ``FromSyntax/given`` stand for rows that the session gives: these columns, and then each row's place.
     func give(_ columns: [Scope.Column]) {
@@ -30,7 +33,8 @@ extension QueryBinder {
     func query(
         _ syntax: QuerySyntax, _ change: (inout BoundQuery) throws(Failure) -> Void = { _ in }
     ) throws(Failure) -> (query: WritePlan.Query, scope: Scope) {
-        // An UPDATE selects the old row, its record's place, the rows of the other tables that it names, and the new values.
+        // An UPDATE selects the old row, its record's place, the rows of the other tables that it names, and the new
+        // values.
         var bound: BoundQuery = try printed(try bind(syntax, isTop: true, columnsMax: 8 * Limits.columnsMax))
         try change(&bound)
         let (plan, relations, _): (QueryPlan, [RelationID], Lowering) = try ViewBinder.plan(bound, of: self)
@@ -81,7 +85,7 @@ extension ColumnSchema {
 }
 
 extension ExpressionSyntax {
-    /// No statement can name it.
+    /// The name of the hidden column with a given row's position. It is empty, so no statement can name it.
     fileprivate static let placeName: String = ""
     /// The place of a row that the session gives.
     static let place: ExpressionSyntax = ExpressionSyntax(.column(qualifier: nil, name: placeName))

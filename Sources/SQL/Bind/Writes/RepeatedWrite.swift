@@ -2,9 +2,9 @@ package import Dataflow
 
 /// A prepared write of at most one row, in a form that runs for many lists of arguments at once.
 ///
-/// Drivers load rows by sending one statement again and again. Here each parameter is a column, so one pass serves them all.
-/// The result equals that of the single statements as long as no two of them meet the same row. The session sees to that.
-/// See docs/decisions/0141-pipelines.md.
+/// Drivers load rows by sending one statement again and again. Here each parameter is a column, so one pass serves them
+/// all. The result equals that of the single statements as long as no two of them meet the same row. The session sees
+/// to that. See docs/decisions/0141-pipelines.md.
 package struct RepeatedWrite: Sendable {
     /// A query of filters and projections, over rows that have the arguments behind their own columns.
     package struct Steps: Sendable {

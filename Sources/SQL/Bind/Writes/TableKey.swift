@@ -1,7 +1,8 @@
 package import Dataflow
 
-/// Values of a table's rows that a constraint compares: a unique key, or one side of a foreign key. Rows with a NULL in it
-/// equal no others.
+/// The columns or expressions of a table that a constraint compares: a unique key, or one side of a foreign key. They
+/// are kept both as SQL and bound, so that a write can compute the key's values and look them up. A row with a NULL in
+/// the key equals no other row, unless ``hasEqualNulls`` is set.
 package struct TableKey: Sendable {
     /// The name of the key's constraint or index.
     package let name: String

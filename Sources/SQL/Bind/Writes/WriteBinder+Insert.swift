@@ -1,6 +1,8 @@
 internal import Dataflow
 
-/// Binds INSERT and COPY.
+// Binds INSERT and COPY FROM to a `WritePlan`. It matches the values with the table's columns, fills in defaults and
+// identity columns, and plans ON CONFLICT.
+
 extension WriteBinder {
     func insert(_ syntax: InsertSyntax) throws(Failure) -> WritePlan {
         let target: WriteTarget = try target(syntax.target.name, for: .insert)
@@ -143,7 +145,7 @@ extension WriteBinder {
             rewrite.values.append(values)
         }
         guard !source.with.isEmpty || !binder.subqueries.isEmpty || queries.readsSystem else { return (rewrite, given) }
-        // They need a query. A last column keeps them in order.
+        // The values need a query. An extra last column keeps the rows in order.
         var query: QuerySyntax = source
         query.body = .values(
             rows.enumerated().map { place, row in
@@ -192,7 +194,8 @@ extension WriteBinder {
         return (rewrite, Array(named.prefix(values.count)))
     }
 
-    /// The keys that the clause means. Empty if the table has none, so that nothing can conflict.
+    /// Returns the unique keys that ON CONFLICT means. The list is empty if the table has none, so that nothing can
+    /// conflict.
     private static func arbiters(_ syntax: ConflictSyntax, _ relation: Relation, as alias: String) throws(Failure)
         -> [TableKey]
     {

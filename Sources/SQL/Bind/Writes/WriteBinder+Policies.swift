@@ -1,6 +1,9 @@
 internal import Dataflow
 
-/// What rights on columns and row policies mean for a write. The rules are PostgreSQL's.
+// Applies column privileges and row-level security policies to writes, by PostgreSQL's rules. Policies limit which rows
+// an UPDATE or DELETE finds, and add tests that new rows must pass. A write that also reads its rows needs the right to
+// see them.
+
 extension WriteBinder {
     private func restriction(on id: RelationID, _ write: Restriction.Write) -> Restriction? {
         catalog.refusal == nil ? nil : catalog.writeRestriction?(id, write)
@@ -11,7 +14,8 @@ extension WriteBinder {
         writes.contains { restriction(on: target.relation.id, $0) != nil }
     }
 
-    /// The test of rows against the policies of a write. A statement that `reads` its rows must also be able to see them.
+    /// The test of rows against the policies of a write. A statement that `reads` its rows must also be able to see
+    /// them.
     func test(_ write: Restriction.Write, of target: WriteTarget, reads: Bool) throws(Failure) -> WritePlan.Query? {
         let id: RelationID = target.relation.id
         let own: Restriction? = restriction(on: id, write)

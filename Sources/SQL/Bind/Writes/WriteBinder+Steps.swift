@@ -1,6 +1,8 @@
 internal import Dataflow
 
-/// Statements of several steps: MERGE, and those with writes in their WITH.
+// Binds the statements that consist of several writes: MERGE, and those with INSERT, UPDATE or DELETE in their WITH.
+// Each part becomes a *step* of the `WritePlan`, and later parts read the rows that earlier steps return.
+
 extension WriteBinder {
     /// Each write in WITH becomes a step, and its table stands for the rows that the step returns.
     func bind(_ syntax: WriteSyntax) throws(Failure) -> BoundStatement {

@@ -166,7 +166,8 @@ struct WriteBinder {
             isUnderPolicies: isRestricted(target, in: write, verb == .update ? .afterUpdate : write))
     }
 
-    /// How old rows become new ones. `query` selects the `first` items, which begin with the old row, and the new values.
+    /// How old rows become new ones. `query` selects the `first` items, which begin with the old row, and the new
+    /// values.
     func rewrite(
         _ target: WriteTarget, _ assignments: [AssignmentSyntax], beside first: [ExpressionSyntax],
         _ binder: QueryBinder,
@@ -247,7 +248,8 @@ struct WriteBinder {
         return all
     }
 
-    /// Plans rely on a table without a key never losing a row. So an empty one takes its place.
+    /// Plans TRUNCATE. Plans rely on a table without a key never losing a row, so such a table is replaced by an empty
+    /// one if nothing else uses it.
     private func truncate(_ names: [NameSyntax], restartsNumbers: Bool) throws(Failure) -> WritePlan {
         var plan: WritePlan = WritePlan(verb: .truncate, targets: [], restartsNumbers: restartsNumbers)
         var after: Catalog = catalog
@@ -264,7 +266,7 @@ struct WriteBinder {
                     && (other.dependencies.contains(id) || other.schema?.topic == target.schema.topic
                         || other.constraints?.contains { $0.target == id } == true)
             }
-            // Then it is an amendment.
+            // A table that others use, or a temporary one, is not replaced. It is truncated by an amendment.
             guard user == nil, !target.relation.isTemporary else {
                 plan.targets.append(target)
                 continue
@@ -342,7 +344,8 @@ extension Relation {
         }
     }
 
-    /// The condition of a CHECK constraint over its columns. nil if that cannot be computed here, and so is not enforced.
+    /// The condition of a CHECK constraint over its columns. nil if that cannot be computed here, and so is not
+    /// enforced.
     package func condition(ofCheck text: String) -> Expression? {
         do throws(Failure) {
             guard case .query(let query) = try StatementParser.stored("SELECT (\(text)\n)"),

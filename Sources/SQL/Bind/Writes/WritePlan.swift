@@ -11,15 +11,16 @@ package struct WritePlan: Sendable {
 
     /// A statement that answers otherwise than its verb.
     package enum Form: Sendable {
-        /// They have no targets, and write only in their steps. A query's rows are those of ``WritePlan/returning``.
+        /// MERGE and a query have no targets, and write only in their steps. A query's rows are those of
+        /// ``WritePlan/returning``.
         case merge, query
-        /// It copies a table into a new one.
+        /// ALTER TABLE copies a table into a new one.
         case alter
     }
 
     package struct Query: Sendable {
         package var plan: QueryPlan
-        /// What it scans, but for ``WritePlan/given``.
+        /// The relations that the query scans, except for ``WritePlan/given``.
         package var relations: [RelationID]
     }
 
@@ -70,17 +71,18 @@ package struct WritePlan: Sendable {
     package var conflict: Conflict?
     /// The keys in which ON CONFLICT looks for a row. Empty if that is only the primary key.
     package var arbiters: [TableKey] = []
-    /// It is given the written rows, what is carried, and the place of each.
+    /// The query of RETURNING. It is given the written rows, the carried columns, and the place of each row.
     package var returning: Query?
-    /// What it first does to the catalog: CREATE TABLE AS, or TRUNCATE of tables without a key.
+    /// The changes of the catalog that come first, for CREATE TABLE AS, or for TRUNCATE of tables without a key.
     package var operations: [CatalogOperation] = []
     package var restartsNumbers: Bool = false
     /// For COPY, the columns that its rows must have.
     package var input: [ColumnSchema] = []
-    /// Whether policies allow it only some rows. It then tests each, and replaces none unseen.
+    /// Whether policies allow the statement only some rows. It then tests each row, and replaces none that it has not
+    /// seen.
     package var isUnderPolicies: Bool = false
 
-    /// What runs before it. All parts of a statement see the tables as they were at its beginning.
+    /// The parts that run before this one. All parts of a statement see the tables as they were at its beginning.
     package var steps: [WritePlan] = []
     package var form: Form?
 
@@ -149,7 +151,7 @@ package struct WriteTarget: Sendable {
         ExpressionSyntax(.column(qualifier: nil, name: schema.columns[index].name))
     }
 
-    /// It needs no right, because the client sees none of its rows.
+    /// Binds a query over the table. It needs no right, because the client sees none of its rows.
     private func select(_ items: [ExpressionSyntax], _ catalog: Catalog, limit: Int32? = nil) throws(SQLError)
         -> WritePlan.Query
     {
