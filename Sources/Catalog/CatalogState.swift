@@ -46,7 +46,7 @@ package struct CatalogState: Sendable {
     /// An empty catalog in which a new relation's id is its name, so that a test can refer to the relation by that name.
     /// The product must not use it, because a relation that is dropped and created again would get the same id.
     package static var withNamesAsIDsForTests: CatalogState {
-        var state: CatalogState = CatalogState()
+        var state = CatalogState()
         state.usesNamesAsIDs = true
         return state
     }
