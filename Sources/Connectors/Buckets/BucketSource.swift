@@ -68,11 +68,13 @@ struct BucketObject: Comparable, Sendable {
     }
 }
 
-/// Appends the records of each object once. Each object is a split, and its name decides its task.
+/// Appends the records of each object to the log once. A source may run as several parallel *tasks*, and an object's
+/// name decides which task reads it.
 ///
-/// An object that was begun has a position: its time, and how many of its records are in the log. The position stays
-/// for as long as the bucket lists the object, so an object is read however late it appears. Releases up to 0.6.0
-/// removed the positions of old objects, and stored a floor instead. The objects below such a floor count as read.
+/// An object that was begun has a *position*, a small value that the log stores with the records: the object's time,
+/// and how many of its records are in the log. The position stays for as long as the bucket lists the object, so an
+/// object is read however late it appears. Dataprism up to 0.6.0 removed the positions of old objects, and stored one
+/// time, the *floor*, instead. The objects older than such a floor count as read.
 struct BucketSource: SplitSource {
     private let table: FedTable
     private let access: BucketAccess
@@ -103,7 +105,7 @@ struct BucketSource: SplitSource {
             let positions: [String: [UInt8]] = try await task.positions()
             let floor: Int64 = Self.numbers(positions["floor"]).first ?? .min
             var (own, first, newest): ([BucketObject], [BucketObject], Int64) = ([], [], .min)
-            /// The objects that have positions, and are no longer listed.
+            /// The names of the positions whose objects are no longer listed.
             var gone: Set<String> = task.index == 0 ? Set(positions.keys).subtracting(["floor"]) : []
             try await BucketObject.list(bucket, access) { object in
                 newest = max(newest, object.time)
@@ -140,6 +142,7 @@ struct BucketSource: SplitSource {
         if !batch.isEmpty { try await task.append(batch) }
     }
 
+    /// Downloads an object and appends its records, except for the first `count`, which the log already has.
     private func read(
         _ object: BucketObject, from count: Int64, _ bucket: S3Bucket, _ task: SourceTask
     ) async throws(ConnectorError) {

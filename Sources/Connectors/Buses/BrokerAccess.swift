@@ -2,7 +2,9 @@ internal import Actors
 internal import Dataflow
 internal import Glibc
 
-/// The address of a message broker and the settings for logging in, taken from a connector's options.
+/// The address of a message broker and the settings for logging in, which the connectors for AMQP, MQTT and NATS share.
+/// This type declares and checks these options, looks up their secrets, and connects only to the addresses that the
+/// node's settings allow.
 struct BrokerAccess: Sendable {
     let host: String
     let port: Int
@@ -62,7 +64,8 @@ struct BrokerAccess: Sendable {
     /// How the errors of a server that is not there begin.
     static let unreachable: String = "cannot connect"
 
-    /// Tries the addresses that the node may reach. With TLS, libraries get the name, which the certificate must have.
+    /// Calls `open` with each address of the host that the node may reach, until one accepts the connection. With TLS,
+    /// the client library gets the host's name instead, because it must check the certificate against that name.
     func connect<Link>(_ open: (BrokerAccess) async throws(ConnectorError) -> Link) async throws(ConnectorError) -> Link
     {
         let addresses: [String] = try await outbound.addresses(of: host, port: port)

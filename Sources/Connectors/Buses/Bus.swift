@@ -1,9 +1,11 @@
 internal import Actors
 
-/// The queues, topics or subjects that one source reads from a message broker. AMQP, MQTT and NATS each implement this
-/// protocol, so that ``BusSource`` is written once.
+/// The queues, topics or subjects that one source reads from a message broker (a *bus*). AMQP, MQTT and NATS each
+/// implement this protocol, so that ``BusSource`` is written once. ``BusPublisher``, below, does the same for sinks.
 ///
-/// The input is divided into splits, and one ``BusConsumer`` reads each split. Calls that throw may block.
+/// The input is divided into *splits*, such as one for each queue, and one ``BusConsumer`` reads each split. A split's
+/// *position* says how far it was read, and is stored in Dataprism's log together with the messages. Calls that throw
+/// may block.
 protocol Bus: Sendable {
     var access: BrokerAccess { get }
 
@@ -12,7 +14,7 @@ protocol Bus: Sendable {
     /// - Parameter known: the names of the splits that already have a stored position.
     func splits(tasks: Int, known: [String]) -> [String]
 
-    /// Connects, and makes what the split needs at the broker.
+    /// Connects, and creates whatever the split needs at the broker, such as a queue or a session.
     func consumer(of split: BusSplit, _ access: BrokerAccess, into messages: BusMessages) throws(ConnectorError)
         -> any BusConsumer
 
@@ -29,7 +31,7 @@ protocol Bus: Sendable {
 /// One part of a source's input, which one consumer reads.
 struct BusSplit: Sendable {
     let name: String
-    /// See ``SourceTask/token``.
+    /// A text that is unique to this source, for naming queues and sessions at the broker. See ``SourceTask/token``.
     let token: String
     /// The last position that the log has stored, or nil for a new split.
     let position: [UInt8]?
@@ -58,7 +60,9 @@ protocol BusPublisher: AnyObject {
     /// Returns the reason why the broker would refuse such a message, or nil if the message may be sent.
     func refusal(route: UnsafeRawBufferPointer, bodyBytes: Int) -> BusRefusal?
 
-    /// - Parameter route: a zero byte follows it, and also the `id`.
+    /// Sends one message without waiting for the broker's confirm.
+    ///
+    /// - Parameter route: the routing key, topic or subject. A zero byte follows it in memory, and also follows `id`.
     func send(
         _ body: UnsafeRawBufferPointer, route: UnsafeRawBufferPointer, id: UnsafeRawBufferPointer, isRemoved: Bool)
         throws(ConnectorError)
@@ -89,7 +93,7 @@ struct BusRefusal {
 struct BrokerDeadline {
     private var end: ContinuousClock.Instant = .now + BrokerAccess.timeout
 
-    /// How long a consumer waits for a first message, in milliseconds. It notices only then that it is cancelled.
+    /// How long a consumer waits for a first message, in milliseconds. It notices a cancellation only after this wait.
     static let pollMilliseconds: Int32 = 100
 
     mutating func renew() { end = .now + BrokerAccess.timeout }

@@ -16,6 +16,7 @@ protocol BusConnector: ConsumingConnector {
 }
 
 extension BusConnector {
+    /// Describes the connector's sink: `options`, and the options and checks that all buses share.
     static func sink(_ help: String, options: [ConnectorOption], notice: String) -> ConnectorDescription.Sink {
         let name: String = routeOption
         let mark: UInt8 = levelMark
@@ -44,6 +45,8 @@ extension BusConnector {
             sink, RoutedFormat(inner: context.format, route: route, sink: sink), try access(context.options), self)
     }
 
+    /// Tests the connection. For a table, it also fetches sample messages. Otherwise it checks that a sink's
+    /// destination exists.
     func probe(_ probe: Probe) async throws(ConnectorError) -> Findings {
         let access: BrokerAccess
         do throws(OptionError) { access = try self.access(probe.options) } catch { throw ConnectorError("\(error)") }

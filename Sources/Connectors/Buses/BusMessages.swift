@@ -5,8 +5,9 @@ internal import Glibc
 internal import Log
 internal import Reading
 
-// Turns the messages that a broker's client library delivers into records for the log. AMQP, MQTT, NATS and the API
-// source share this code, which decompresses bodies, fills columns from routes and headers, and drops repeated ids.
+// Turns the messages that a broker's client library delivers into records for Dataprism's log. AMQP, MQTT, NATS and the
+// API source share this code. It decompresses bodies, fills the columns that a user wants for a message's headers or
+// *route* (its routing key, topic or subject), and drops messages whose ids have come before.
 
 /// A received message. Its pointers are valid only as long as the client library keeps the message.
 struct BusMessage {
@@ -121,8 +122,8 @@ final class BusMessages {
     private var id: UInt64?
 
     private let schemas: SchemaReader?
-    /// Copies of all messages since the first whose schema must be fetched. `waiting` has their routes and bodies, and
-    /// `details` has the rest.
+    /// Copies of the first message whose schema must be fetched from a registry, and of all messages after it.
+    /// `waiting` has their routes and bodies, and `details` has the rest.
     private var waiting: RecordSet = RecordSet()
     private var details: [(time: Int64?, sequence: Int64?, headers: [UInt8], id: UInt64?)] = []
 
@@ -145,7 +146,7 @@ final class BusMessages {
 
     var isFull: Bool { builder.bytes.count + waiting.bytes.count >= Self.bytesMax }
 
-    /// A header of the next message. A value that is no text is written as `bytea` is.
+    /// Adds a header of the next message. A value that is not text is written in the notation of `bytea`.
     func header(_ name: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer) {
         header(name, id: value) { Self.appendText(value, to: &$0) }
     }
@@ -175,9 +176,10 @@ final class BusMessages {
         id.isEmpty ? nil : XXH3_64bits(id.baseAddress, id.count)
     }
 
-    /// If the route is the table's key, a message without a body deletes the row.
+    /// Adds a message, and decompresses it if necessary. If the route is the table's key, a message without a body
+    /// deletes the row.
     func add(_ message: BusMessage) {
-        // No text begins as gzip does.
+        // No text begins with gzip's magic number, so such a body is compressed even if the publisher does not say so.
         let isGzip: Bool = isText && message.body.count > 2 && message.body[0] == 0x1F && message.body[1] == 0x8B
         guard !isRaw, !message.body.isEmpty, let encoding: BusEncoding = isGzip ? .gzip : message.encoding else {
             return add(plain: message)

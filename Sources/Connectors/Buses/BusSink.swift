@@ -4,10 +4,13 @@ internal import Dataflow
 internal import Log
 internal import Reading
 
-/// The sink for AMQP, MQTT and NATS. It sends each row of a batch as a message, and waits for the broker's confirms.
+/// The sink for AMQP, MQTT and NATS. It sends each changed row of a table or view as a message, and waits for the
+/// broker's confirms. The changes come in batches, and a large batch is sent in *slices*. Each message has a *route*
+/// (its routing key, topic or subject), which may depend on the row.
 ///
-/// A message's id is made of a random text of its batch, which the log keeps, and of the message's bytes. So a repeated
-/// message has the same id, however the batch is cut, and no other message has that id.
+/// After a failure, messages may be sent twice, so each has an id by which receivers can drop repeats. The id is made
+/// of a random text of the batch, which the log stores, and of a hash of the message's bytes. So a repeated message has
+/// the same id, however the batch is cut, and no other message has that id.
 actor BusSink: SinkTarget {
     private let sink: SinkDefinition
     private let format: RoutedFormat
@@ -29,7 +32,8 @@ actor BusSink: SinkTarget {
     init(_ sink: SinkDefinition, _ format: RoutedFormat, _ access: BrokerAccess, _ connector: any BusConnector) {
         retains = sink.retainsMessages
         var keyed: SinkDefinition = sink
-        // Only a batch that an earlier release has begun can be divided among tasks. It is repeated as it was.
+        // Only a batch that an earlier version of Dataprism has begun can be divided among tasks. Such a batch is
+        // repeated as it was.
         if retains, sink.task == nil, !format.route.columns.isEmpty { keyed.key = format.route.columns }
         (self.sink, self.format, self.access, self.connector) = (keyed, format, access, connector)
     }
@@ -40,8 +44,8 @@ actor BusSink: SinkTarget {
         retains && sink.tasks > 1 ? ["the broker retains its messages, so one task writes them in order"] : []
     }
 
-    /// Looks for messages of others that the sink would replace. Only MQTT retains messages, so on other brokers
-    /// nothing is replaced.
+    /// Looks for retained messages of other publishers that the sink would overwrite. Only MQTT retains messages, so on
+    /// other brokers nothing is overwritten.
     func foreignData() async throws(ConnectorError) -> String? {
         guard retains else { return nil }
         return try await thread.run { [access, route = format.route.template] () async throws(ConnectorError) in
@@ -58,7 +62,7 @@ actor BusSink: SinkTarget {
         return last == nil
     }
 
-    /// The note has the number of slices, and the random text.
+    /// Returns the note that the log stores for the batch: the number of slices, and the random text for the ids.
     func prepare(_ batch: SinkBatch) -> String? {
         let count: Int = max(
             SinkText.sliceCount(batch.rowCount, rowsMax: Self.rowsMax), batch.byteCount / Self.bytesMax)
@@ -88,11 +92,13 @@ actor BusSink: SinkTarget {
         }
     }
 
-    /// If the broker has gone, the next batch connects again, and says what is wrong.
+    /// Exchanges heartbeats. If the broker has gone, the connection is dropped. The next batch then connects again, and
+    /// reports the error.
     private func keepAlive() {
         do { try publisher?.keepAlive() } catch { publisher = nil }
     }
 
+    /// Sends the slices of a batch that have not arrived yet, or only the rows that the batch's `part` selects.
     private func send(_ batch: SinkBatch) throws(ConnectorError) {
         let (epoch, part): (Epoch, SinkPart?) = (batch.record.to.epoch, batch.record.part)
         let note: [Substring] = batch.record.note?.split(separator: ",") ?? []
@@ -119,8 +125,9 @@ actor BusSink: SinkTarget {
         self.kept = nil
     }
 
-    /// Removes the retained messages under the rows' former routes. All rows are sent afterwards, because one row's
-    /// former route may be the present route of another.
+    /// Removes the retained messages under the routes that the rows had up to Dataprism 0.6.0, which did not escape
+    /// values in routes. All rows are sent afterwards, because one row's former route may be the present route of
+    /// another.
     private func clearUnescapedRoutes(of batch: SinkBatch, slices: Int) throws(ConnectorError) {
         guard let publisher: any BusPublisher = self.publisher else {
             throw ConnectorError("the connection to the broker was lost")
@@ -162,6 +169,7 @@ actor BusSink: SinkTarget {
         }
     }
 
+    /// Sends the rows of one slice, or those in `range`, and waits for their confirms. `name` begins each message's id.
     private func send(_ slice: Int, _ range: Range<Int>?, _ kept: CachedText, name: [UInt8]) throws(ConnectorError) {
         guard let publisher: any BusPublisher = self.publisher else {
             throw ConnectorError("the connection to the broker was lost")
@@ -183,7 +191,8 @@ actor BusSink: SinkTarget {
         }
         if let refusal { throw refused(ConnectorError(refusal.reason), isTooLarge: refusal.isTooLarge) }
         var (id, number): ([UInt8], Int) = (name, 0)
-        // Equal rows follow each other, and are counted. Equal events need not, so their places tell them apart.
+        // Equal rows follow each other, so a count of the repeats tells their ids apart. In an ordered sink, equal
+        // events need not be adjacent, so their indexes go into the hash.
         var last: (hash: UInt64, repeats: UInt64) = (0, 0)
         do throws(ConnectorError) {
             try deliver(through: publisher) { send in
@@ -210,12 +219,13 @@ actor BusSink: SinkTarget {
     }
 }
 
-/// Writes a row's route and a zero byte before what a format writes.
+/// Wraps a sink's format so that each encoded row carries its route: the route, a zero byte, and then the body.
 struct RoutedFormat: RecordFormat {
     let inner: any RecordFormat
     let route: RouteTemplate
     let sink: SinkDefinition
-    /// If set, it writes only the route that a row has without escapes, and an empty one if that is its present route.
+    /// If set, only the route that a row has without escapes is written. That route is left empty if it equals the
+    /// row's present route.
     var writesUnescapedRoutes: Bool = false
 
     var description: FormatDescription { inner.description }

@@ -4,9 +4,11 @@ internal import Log
 internal import Reading
 internal import Synchronization
 
-/// The source for AMQP, MQTT and NATS, which copies a broker's messages to the log. Each split (one queue, session or
-/// subject) has a connection and a thread, and repeats three steps: it receives messages, appends them together with
-/// its position, and then acknowledges them.
+/// The source for AMQP, MQTT and NATS, which copies a broker's messages to Dataprism's log. Each *split* (one queue,
+/// session or subject) has a connection and a thread, and repeats three steps: it receives messages, appends them
+/// together with its read position, and only then acknowledges them. So a crash loses no message.
+///
+/// The type also declares and checks the source options that all brokers share.
 struct BusSource: SplitSource {
     let table: FedTable
     let bus: any Bus
@@ -101,6 +103,7 @@ struct BusSource: SplitSource {
         }
     }
 
+    /// Runs the loop of one split until the task is cancelled.
     private func read(
         _ split: BusSplit, _ number: Int, _ positions: [String: [UInt8]], _ task: SourceTask, _ lags: SplitLags
     ) async throws(ConnectorError) {
@@ -114,7 +117,7 @@ struct BusSource: SplitSource {
         }
         let (origin, partition): (Origin, Int) = (Origin(name: split.name), number % table.partitionCount)
         var stored: [UInt8]? = split.position
-        // nil once the log says that the split is idle.
+        // When the split last had a message. The value is nil once the log has been told that the split is idle.
         var silentSince: ContinuousClock.Instant? = .now
         while !Task.isCancelled {
             try consumer.receive()
@@ -156,7 +159,7 @@ struct BusSource: SplitSource {
     }
 }
 
-/// The lags of the splits that one task reads side by side.
+/// Combines the lags of the splits that one task reads concurrently, and reports the total for the source's status.
 final class SplitLags: Sendable {
     private let task: SourceTask
     private let lags: Mutex<[Int: SourceLag]> = Mutex([:])

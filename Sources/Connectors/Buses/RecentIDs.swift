@@ -1,8 +1,10 @@
 internal import Actors
 
-/// Remembers the hashes of a split's newest message ids, so that repeated messages can be left out. The hashes are
-/// stored in chunks, as positions that are appended together with their records. The oldest chunk is dropped when there
-/// are too many.
+/// Remembers the hashes of the newest message ids from one queue, session or subject (a *split*). A broker may deliver
+/// a message again, as after a crash, and the source then recognises the id here and leaves the message out.
+///
+/// The hashes must survive a restart. So they are stored in chunks among the source's *positions*, the named values
+/// that the log stores atomically with the records. The oldest chunk is dropped when there are too many.
 struct RecentIDs {
     private let prefix: String
     private let chunksMax: Int
@@ -42,6 +44,7 @@ struct RecentIDs {
         return true
     }
 
+    /// Adds the chunks that have changed to `batch`, and removes the oldest chunks beyond the limit.
     mutating func store(in batch: inout TaskBatch) {
         guard let start: Int = exchange(&changed, with: nil) else { return }
         for number in start...last {

@@ -3,8 +3,9 @@ internal import Dataflow
 /// Builds the *route* of a sink's row (its MQTT topic, NATS subject or AMQP routing key) from a template such as
 /// `orders.{region}`.
 ///
-/// A value stays within its own level of the route: a byte that would end the level is written as `%` and two
-/// hexadecimal digits. Only a template that is nothing but one column takes the value as it is.
+/// A value such as `eu.west` must not add a level to the route. So a byte that would end the level is written as `%`
+/// and two hexadecimal digits: `orders.eu%2Ewest`. Only a template that is nothing but one column takes the value as it
+/// is.
 struct RouteTemplate: Sendable {
     let template: RowTemplate
     /// The byte between the levels of a route.
@@ -25,8 +26,10 @@ struct RouteTemplate: Sendable {
 
     var columns: [Int] { template.columns }
 
+    /// Appends the route of one row to `bytes`.
+    ///
     /// - Parameters:
-    ///   - escapes: false for the route that releases up to 0.6.0 gave the row.
+    ///   - escapes: false for the route that Dataprism up to 0.6.0 gave the row.
     ///   - value: scratch space.
     func append(_ columns: [Column], row: Int, escapes: Bool = true, value: inout [UInt8], to bytes: inout [UInt8]) {
         template.append(to: &bytes) { slot, bytes in

@@ -1,10 +1,12 @@
 internal import Actors
 internal import Dataflow
 
-/// A text with the values of a row's columns in it, such as `orders.{region}`. `{{` and `}}` stand for braces.
+/// A parsed template such as `orders.{region}`, with which a user tells a sink how to name each row's destination: a
+/// broker's topic or a Redis key. `{name}` stands for a column's value, and `{{` and `}}` stand for braces.
 ///
-/// Whoever fills it escapes the bytes of a value that would look like the text behind that value. So the result shows
-/// where each value ends, and different values give different results.
+/// Different rows must get different names, but `{a}:{b}` would give `x:y:z` both for (`x:y`, `z`) and for (`x`,
+/// `y:z`). So the code that fills the template escapes the bytes of a value that look like the separator after it. This
+/// type finds these bytes, and refuses a template in which no escape can show where a value ends.
 struct RowTemplate: Sendable {
     enum Chunk {
         case text([UInt8])
@@ -108,7 +110,7 @@ struct RowTemplate: Sendable {
 
     /// Refuses a template in which no escape can show where a value ends.
     ///
-    /// - Parameter isUsable: whether a text that is not empty can be told from the escapes.
+    /// - Parameter isUsable: whether a separator that is not empty can be told from the escapes.
     func checkSeparators(option: String, columns: [ColumnSchema], isUsable: ([UInt8]) -> Bool) throws(OptionProblem) {
         for slot in slots {
             guard let separator: [UInt8] = slot.separator else { continue }
@@ -132,13 +134,13 @@ struct RowTemplate: Sendable {
 }
 
 extension OptionProblem {
-    /// What follows the name of a stored sink's option in the sink's error.
+    /// The problem as a text that follows the option's name in the error of a sink that already exists.
     var advice: String { "cannot be used: \(message)" + (hint.map { ". \($0)" } ?? "") }
 }
 
 extension SinkDefinition {
-    /// Whether a batch begins by removing what a release up to 0.6.0 wrote under keys whose values it did not escape.
-    /// That is the batch with which a sink of that time writes all its rows again.
+    /// Whether a batch must first remove the entries that Dataprism up to 0.6.0 wrote under keys whose values it did
+    /// not escape. That holds for the batch with which a sink from that time writes all its rows again.
     func removesUnescapedKeys(in batch: SinkBatch) -> Bool {
         options["escaped"] == nil && input != nil && batch.record.from == nil
     }

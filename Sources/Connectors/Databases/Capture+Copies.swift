@@ -3,9 +3,13 @@ internal import Dataflow
 internal import Log
 internal import Reading
 
-// The part of change data capture that copies the rows which a table already has. A copy is read in *chunks* (ranges of
-// keys) while the change stream keeps running. This file starts the readers, and adds each chunk to the batch once the
-// stream has passed the chunk's snapshot.
+// A database's change stream has only new changes, so change data capture must also *copy* the rows that a table
+// already has. A copy is read in *chunks* (ranges of keys) while the stream keeps running. This part of the `Capture`
+// loop starts the readers of chunks, and adds each chunk to the next batch for the log once the stream has passed the
+// chunk's snapshot.
+//
+// A first copy goes straight into the log. A later copy, as after missed changes, is collected in a `SecondCopy`, and
+// only its difference from the table is appended.
 
 extension Capture {
     /// Adds the chunks that the stream has passed, or the difference that a second copy has found.
@@ -50,6 +54,8 @@ extension Capture {
         markComplete(table, in: &batch)
     }
 
+    /// Collects the ready chunks in a second copy, and starts the comparison after the last chunk. Once that has ended,
+    /// it adds the difference to the batch.
     private func addChunks(
         of table: CapturedTable, to second: SecondCopy, _ tables: CapturedTables, _ batch: inout TaskBatch
     ) async throws(ConnectorError) {
@@ -72,7 +78,8 @@ extension Capture {
         endCopy(of: table, &batch)
     }
 
-    /// Without a key, the table is one chunk, which replaces all rows or none.
+    /// Adds the copy of a table without a key, whose rows ``RowNumbers`` numbers. Such a table is one chunk, which
+    /// replaces all rows or none.
     private func addNumbered(
         _ chunk: TableCopy.Ready, of table: CapturedTable, _ copy: CaptureState.Copy, _ tables: CapturedTables,
         to batch: inout TaskBatch
@@ -95,7 +102,8 @@ extension Capture {
         for changes in chunk.changes { try tables.add(changes, [], of: table, to: &batch) }
     }
 
-    /// Gives the ``FirstCopyMarker`` to the tables that are complete without a copy in this release.
+    /// Gives the ``FirstCopyMarker`` to the tables that are already complete, such as those that an earlier version of
+    /// Dataprism has copied.
     func markComplete(_ tables: [CapturedTable], in batch: inout TaskBatch) {
         for table in tables where table.state != nil && table.state?.copy?.keepsRowsRight != false {
             markComplete(table, in: &batch)

@@ -3,9 +3,12 @@ internal import Dataflow
 internal import Log
 internal import Reading
 
-// Keeps look-up joins between the captured tables of one connection correct while a looked-up table lacks changes, such
-// as during a new copy. A *hold* is a marker in the log (`RecordMarker.hold`) that makes the events wait until that
-// table is complete again.
+// Suppose that a view joins each new order to the product's price at that moment (a look-up join), and both tables are
+// captured from one database. If the products table is being copied again, or has stopped, the orders would look up
+// outdated prices.
+//
+// A *hold* prevents that. It is a marker in the log (`RecordMarker.hold`) that makes the events, here the orders, wait
+// until the looked-up table is complete again. The `Capture` loop calls this code to begin and end the holds.
 
 extension Capture {
     /// Appends the markers of new holds. They get an append of their own, so that all events of the next append wait.
@@ -21,7 +24,8 @@ extension Capture {
         for (table, isDue) in dueHolds(tables) where !isDue && table.isHeld { table.setHeld(false, in: &batch) }
     }
 
-    /// All tables with event times are held together, because a view over any of them may be created meanwhile.
+    /// Returns for each table whether it must be held now. Besides the incomplete looked-up tables, all keyless tables
+    /// with event times are held, because a view over any of them may be created meanwhile.
     private func dueHolds(_ tables: CapturedTables) -> [(table: CapturedTable, isDue: Bool)] {
         let isAnyAwaited: Bool = tables.all.contains(where: \.isAwaited)
         guard isAnyAwaited || tables.all.contains(where: \.isHeld) else { return [] }
@@ -34,7 +38,8 @@ extension Capture {
 }
 
 extension CapturedTable {
-    /// The name of a position that exists during a hold. It outlasts a reset.
+    /// The name of a stored value that exists during a hold, so that a restart knows of the hold. It outlasts a reset
+    /// of the source.
     static func holdName(_ fed: FedTable) -> String { "hold/" + fed.schema.topic }
 
     /// Whether events of the connection would look up rows that the database has changed since.

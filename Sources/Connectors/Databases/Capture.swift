@@ -3,11 +3,13 @@ internal import Dataflow
 internal import Log
 internal import Synchronization
 
-/// One run of a ``CaptureSource``: the loop that reads a database's change stream and appends the changes to the log.
+/// The main loop of change data capture, which reads the change stream of a PostgreSQL or MySQL database and appends
+/// the changes to Dataprism's log. It also keeps each table's status up to date.
 ///
-/// The source connects, claims the replication slot and calls ``run()``, which returns only by throwing. Each pass of
-/// the loop checks whether the tables were altered, takes the transactions that were read, adds the chunks of running
-/// copies that are ready, and submits all of this as one batch. Then the pass reads the stream again.
+/// A ``CaptureSource`` connects, claims the replication slot and calls ``run()``, which returns only by throwing. Each
+/// pass of the loop checks whether the tables were altered, and takes the transactions that were read. It adds the
+/// finished chunks of running *copies*, which read the rows that a table already has, and submits all of this as one
+/// batch. Then the pass reads the stream again.
 ///
 /// A batch contains the stream's position together with the records that the position covers, so the next run continues
 /// where the log ends. The database is told that it may discard changes only after the log has synced them.
@@ -24,7 +26,8 @@ final class Capture {
     /// The text that each table's status shows at present.
     private var shown: [String: String] = [:]
     private let watch: CatalogueWatch
-    /// The phases that were last declared to the log, by topic. The value is nil before the first declaration.
+    /// The phases (loading, live, stopped and so on) that were last declared to the log, by topic. The value is nil
+    /// before the first declaration.
     private var declared: [String: SourcePhase]?
 
     /// Holds the stream offset up to which the log has synced the captured changes.
@@ -34,7 +37,7 @@ final class Capture {
 
     /// How often the status is renewed, and how often a position is appended that covers no records.
     private static let lookInterval: Duration = .milliseconds(500)
-    /// The numbers of transactions begin anew between two appends, long before they overflow.
+    /// The limit at which the numbering of transactions starts again, between two appends and long before an overflow.
     private static let commitNumberMax: Int32 = 1 << 30
 
     var isMySQL: Bool { session.isMySQL }
@@ -96,7 +99,8 @@ final class Capture {
             let position: StreamPosition = stream.position
             let report: SourceProgress.Report = tables.report(at: position)
             let hasCaughtUp: Bool = position.offset >= backlogEnd
-            // A table is marked as stale before its neighbours go on without it, and as live only after its rows.
+            // A table is marked as stale before the other tables go on without it, and as live only after its rows are
+            // appended.
             try await declarePhases(of: tables, hasCaughtUp: hasCaughtUp, onlyIncomplete: true)
             endHolds(tables, in: &batch)
             if !batch.isEmpty || isLookDue && position != recorded {
@@ -105,7 +109,8 @@ final class Capture {
                     synced.offset.store(position.offset, ordering: .releasing)
                 }
                 recorded = position
-                // The server may have ended the stream meanwhile, and the next try must not meet the same batch.
+                // After a slow pass, the server may have ended the stream. The batch is flushed now, so that the next
+                // try does not have to process it again.
                 if .now > began + Self.lookInterval { try await task.flush() }
             } else if report != reported {
                 task.reach(report)
@@ -147,6 +152,8 @@ final class Capture {
         try await task.declare(phases ?? [:])
     }
 
+    /// Loads the tables' stored states, opens the stream at the stored position, and describes the tables. If the
+    /// server no longer has the changes from that position on, the tables are copied again.
     private func open() async throws(ConnectorError) -> CapturedTables {
         let (positions, server): ([String: [UInt8]], String) = (try await task.positions(), try session.identity())
         var all: [CapturedTable] = []
@@ -179,7 +186,8 @@ final class Capture {
             guard let start: RowNumbers.Start = table.state?.numbering else { continue }
             table.numbers = try await RowNumbers.read(table.fed, from: start, task)
         }
-        // A table of an earlier release needs its mark before a lost slot orders a new copy.
+        // A table that an earlier version of Dataprism has copied needs its `FirstCopyMarker` before a lost slot causes
+        // a new copy.
         var marks = TaskBatch()
         markComplete(all, in: &marks)
         try await task.append(marks)
@@ -212,6 +220,7 @@ final class Capture {
         return tables
     }
 
+    /// Updates the table's status with its failure, or else with its warnings and the progress of its copy.
     private func show(_ table: CapturedTable) {
         var failure: String? = table.trouble ?? table.copy?.failure
         if failure == nil, table.state?.copy == nil, let schemaMismatch: SchemaMismatch = table.state?.misfit {

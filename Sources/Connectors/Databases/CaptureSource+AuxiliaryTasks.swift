@@ -2,8 +2,12 @@ internal import Actors
 internal import Dataflow
 internal import Log
 
-/// The work that nodes do for a capture outside its main task, such as reading chunks of a copy and watching how much
-/// of the server's log the replication slot retains.
+/// Two jobs of change data capture that run outside the task which reads the database's change stream:
+///
+/// - `help` speeds up the first copy of a large table. It runs on other nodes, takes orders for ranges of keys from the
+///   main task (see ``ChunkLease``), reads these rows from the database, and appends them to the log.
+/// - `watch` protects a PostgreSQL server's disk. It reports how much WAL the source's replication slot retains, and
+///   gives the slot up if that exceeds the user's limit.
 extension CaptureSource: AuxiliaryTaskSource {
     private static let watchInterval: Duration = .seconds(2)
 
@@ -69,7 +73,8 @@ extension CaptureSource: AuxiliaryTaskSource {
             let held: Int64? = try stream.heldBytes()
             await report(held)
             if let held, let limit: Int = SlotLimit.bytes(options), held > limit {
-                // The task may have read on since these positions. The next call gets newer ones.
+                // The main task may have read on since `positions` was loaded. The next call of `watch` gets newer
+                // positions.
                 guard try stream.giveUpSlot(readUpTo: offset) else {
                     throw ConnectorError(
                         "the slot \(claim.name) is beyond its limit, but is kept because it was read meanwhile")

@@ -3,11 +3,13 @@ internal import Dataflow
 internal import Log
 
 /// The source for change data capture from PostgreSQL and MySQL. It reads the changes of a group of tables from one
-/// stream, and copies the rows that the tables had before.
+/// stream, and copies the rows that the tables had before. This type handles starting, resetting and dropping such a
+/// source, and leaves the reading to ``Capture``.
 ///
-/// ``run(_:)`` checks the server's settings and the user's rights, and then hands the stream to a ``Capture``. Before
-/// it touches the stream, it appends to the log: a task that was replaced fails at that append, and so cannot take the
-/// stream from its successor. The source also stops if another installation reads the same replication slot.
+/// ``run(_:)`` checks the server's settings and the user's rights. Before it touches the stream, it appends to
+/// Dataprism's log: a task that was replaced, as after a move to another node, fails at that append, and so cannot take
+/// the stream from its successor. The source also stops if another installation of Dataprism reads the same replication
+/// slot.
 struct CaptureSource: SplitSource {
     let access: DatabaseAccess
     /// The options of one table of the group. Any table will do.
@@ -50,9 +52,9 @@ struct CaptureSource: SplitSource {
         try await task.append(batch)
     }
 
-    /// Returns the state that survives a reset, if any. A table without a state leaves all earlier changes to its copy,
-    /// but a look-up join needs each change. So a table that is looked up keeps its place in the stream, unless
-    /// something is wrong with it.
+    /// Returns the state that survives a reset, if any. A table without a state skips all earlier changes and relies on
+    /// its new copy, but a look-up join needs each change. So a table that is looked up keeps its place in the stream,
+    /// unless something is wrong with it.
     private func stateToKeep(of table: FedTable, _ task: SourceTask) async throws(ConnectorError) -> CaptureState? {
         let positions: [String: [UInt8]] = try await task.positions()
         guard table.schema.use?.isLookedUpByCommits == true, table.context.options.isOn("copy"),
@@ -63,6 +65,8 @@ struct CaptureSource: SplitSource {
         return try await access.connect().identity() == state.server ? state : nil
     }
 
+    /// Cleans up after a dropped table: its stored state, and in PostgreSQL its part of the publications. The last
+    /// table also takes the slot with it.
     func drop(_ table: FedTable, _ task: SourceTask) async throws(ConnectorError) {
         try await ChunkLeases(task).recallAll()
         let positions: [String: [UInt8]] = try await task.positions()
@@ -105,8 +109,8 @@ extension TableSchema {
     /// The name of the database table that feeds this table.
     var remoteName: String { options["table"] ?? name }
 
-    /// The names by which a copy knows the columns. A column that was dropped and added again does not read its old
-    /// values, so it has another mark than before.
+    /// The names under which a table's stored state records the columns that were copied. A column that was dropped and
+    /// added again does not read its old values, so it gets a different name here.
     var columnMarks: [String] { columns.map { mark(of: $0.name) } }
 
     func mark(of column: String) -> String {

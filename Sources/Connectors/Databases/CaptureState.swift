@@ -1,5 +1,9 @@
-/// The state of a captured table that must survive a restart, such as its column mapping and the progress of its copy.
-/// The log stores the state as the position `table/TOPIC`. This is a stored format.
+/// What change data capture must remember across a restart about one database table: how its columns map to those of
+/// the source's table in Dataprism ("our" columns), and how far the *copy* of its existing rows has come. Offsets refer
+/// to the database's change stream, unless they are said to be ours.
+///
+/// Dataprism's log stores the state under the name `table/TOPIC`, atomically with the records that it covers. This is a
+/// stored format.
 struct CaptureState: Sendable, Equatable, Codable {
     /// How far a copy has come.
     struct Copy: Sendable, Equatable, Codable {
@@ -7,7 +11,7 @@ struct CaptureState: Sendable, Equatable, Codable {
         var after: [String]?
         var order: [Int] = []
         var rows: Int64 = 0
-        /// Where our partitions ended before the first chunk.
+        /// The end offsets of our table's partitions before the first chunk. Rows below them are older than the copy.
         var ends: [Int64]?
         /// Whether another copy must follow.
         var repeats: Bool?
@@ -19,7 +23,7 @@ struct CaptureState: Sendable, Equatable, Codable {
         /// If set, the copy reads only the rows that have a value in one of the columns with these ids, and removes no
         /// rows.
         var only: [Int]?
-        /// Set if the table has missed no change, and is read again only for columns that do not serve yet.
+        /// Set if the table has missed no change, and is read again only for columns that queries do not see yet.
         var isForNewColumns: Bool?
         /// Set if the user has ordered the copy for a table that has missed no change. Look-ups then need not wait for
         /// the copy.
@@ -28,13 +32,14 @@ struct CaptureState: Sendable, Equatable, Codable {
         /// Whether the rows that queries see stay correct during the copy.
         var keepsRowsRight: Bool { only != nil || isForNewColumns == true }
 
-        /// Whether the copy must keep the rows that it cannot replace. Only a first copy, as after a reset, is shared.
+        /// Whether the copy must keep the old rows that it cannot replace. A first copy, as after a reset, need not,
+        /// and is recognised by ``isShared``.
         var protectsRows: Bool { isShared != true && (ends ?? []).contains { $0 > 0 } }
     }
 
     var server: String
     var binding: TableBinding
-    /// Transactions before this offset are left to the copy.
+    /// Transactions before this offset are skipped, because the copy has their effects.
     var since: UInt64
     /// Where the database's log ended when the table was described.
     var described: UInt64
@@ -44,7 +49,7 @@ struct CaptureState: Sendable, Equatable, Codable {
     var copy: Copy?
     /// Whether changes were left out, so that the table must be copied when it can be read again.
     var hasGap: Bool = false
-    /// The marks of our columns when the table was described.
+    /// The names of our columns when the table was described, as ``TableSchema/columnMarks`` gives them.
     var columns: [String]?
     /// The names of the columns that the database's table has got since it was first described, and that we do not
     /// read.
@@ -54,7 +59,7 @@ struct CaptureState: Sendable, Equatable, Codable {
     /// The names of our columns that are narrower than the database's.
     var narrow: [String]?
     var numbering: RowNumbers.Start?
-    /// See ``RowEncoder/refused``.
+    /// The hashes of the keys whose newest rows became dead letters. See ``RowEncoder/refused``.
     var refused: Set<UInt64>?
     /// The reason why the newest copy must not remove rows, if there is one.
     var misfit: SchemaMismatch?

@@ -2,12 +2,14 @@ internal import Actors
 internal import Dataflow
 internal import Log
 
-/// Everything that a running ``Capture`` knows about one of its tables: the stored state, the records that wait to be
-/// appended, the running copy, and the problems to show in the status.
+/// Everything that change data capture (``Capture``) knows about one database table while it runs: the stored state,
+/// the records that wait to be appended to Dataprism's log, the running *copy* of the table's existing rows, and the
+/// problems to show in the status. "Our" columns are those of the source's table in Dataprism.
 ///
 /// Only ``state`` is needed after a restart. Changing it sets ``isChanged``, and the capture then adds the state to its
 /// next batch.
 final class CapturedTable {
+    /// The table in Dataprism that gets the records.
     var fed: FedTable { didSet { rows.write(for: fed.schema) } }
     /// The name of the table in the database, from the option `table`.
     let name: String
@@ -25,7 +27,8 @@ final class CapturedTable {
     /// How the database's columns differ from ours. `toldChanges` is the last value that was appended to the log.
     var changes: [SchemaChange]?
     var toldChanges: [SchemaChange] = []
-    /// See ``TableBinding/mayOverflow(_:)``.
+    /// Whether the database has widened a column, so that our column may refuse a value. See
+    /// ``TableBinding/mayOverflow(_:)``.
     var mayOverflow: Bool = false
     /// The table's fingerprint in the catalogue, taken before the table was last described.
     var fingerprint: String?
@@ -87,9 +90,10 @@ final class CapturedTable {
         hasOldRows = fed.context.options.isOn("copy")
     }
 
-    /// Has all rows read again, because the stream cannot tell what has become of them.
+    /// Orders a new copy of all rows, because the stream cannot tell what has become of them. A table without a key
+    /// gets a dead letter with the reason instead, unless its copy is still running.
     ///
-    /// - Parameter isForNewColumns: whether the columns that serve have missed nothing.
+    /// - Parameter isForNewColumns: whether the columns that queries see have missed no change.
     func copyAgain(because reason: String, isForNewColumns: Bool = false) {
         guard canCopyAgain || state?.copy != nil else {
             if !isForNewColumns, !fed.schema.continuesAfterGaps { state?.lack = reason }

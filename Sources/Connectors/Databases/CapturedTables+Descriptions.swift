@@ -2,8 +2,10 @@ internal import Actors
 internal import Dataflow
 internal import Log
 
-// The schema-change handling of change data capture. The code compares each database table with its last description,
-// and then decides whether the table goes on, stops until a change is accepted, or must be copied again.
+// Handles an `ALTER TABLE` on a table whose changes are being captured, whether it happens in the database or in
+// Dataprism. The code reads the table's *description* from the database's catalogue and compares it with the stored
+// description. It then decides whether the table goes on, stops until the change is accepted, or must be *copied*
+// again, which means that all its rows are read anew. `Capture` and `CatalogueWatch` call it.
 
 extension CapturedTables {
     /// Returns the tables among `some` that have changed in the catalogue since the last call. The caller must examine
@@ -53,7 +55,7 @@ extension CapturedTables {
         let (old, schema): (CaptureState?, TableSchema) = (table.state, table.fed.schema)
         if let known: RemoteTable = old?.binding.table {
             found.keepIDs(of: known, renamed: statement.renamed)
-            // A description that an earlier release has stored lacks details.
+            // A description that an earlier version of Dataprism has stored lacks details, and is replaced.
             let hasSameColumns: Bool = found.columns.elementsEqual(known.columns) {
                 ($0.name, $0.declared) == ($1.name, $1.declared)
             }
@@ -78,11 +80,13 @@ extension CapturedTables {
                 && (difference.isWhole || !difference.altered.isSubset(of: frozen) || fillings.values.contains(.copy))
         let follows: Bool = schema.use?.follows == true && table.canCopyAgain
         let added: [RemoteColumn] = binding.unserved(schema).filter { column in
-            // Such a source got all columns when it was created, so the others have come since.
+            // A source that follows the database's columns got all of them when it was created, so the unread columns
+            // were added since.
             if old == nil { return follows && schema.lineage?.retired.contains(column.name) != true }
             let before: RemoteColumn? =
                 was.id == found.id ? was.columns.first { $0.id == column.id } : was[column.name]
-            // A column that was renamed aside is left over once its former name reads the new column.
+            // If a column was renamed and a new column has taken its name, the renamed column is no longer read, and
+            // counts as added.
             let wasRead: Bool =
                 old?.binding.fields(of: schema).contains {
                     $0.remote.id == before?.id && difference.altered.contains($0.own.name)
@@ -102,7 +106,7 @@ extension CapturedTables {
             if found.obstacle == nil, obstacle == nil || old != nil { inclusion = try stream.include(found) }
         } catch {
             guard error != .cancelled else { throw error }
-            // A lost connection is no fault of the table.
+            // A lost connection is no fault of the table. In that case this call throws, and the table is not stopped.
             _ = try stream.end()
             return stop(table, obstacle ?? error.message)
         }
@@ -147,7 +151,8 @@ extension CapturedTables {
         } else if differs, !table.canCopyAgain, state.copy == nil, schema.takesInsertsOnly,
             !difference.mayHaveOtherRows, old?.inclusion ?? inclusion == inclusion
         {
-            // A dropped partition or a converted column takes nothing from the rows as they were inserted.
+            // An insert-only table needs no new copy: dropping a partition or converting a column does not change the
+            // rows as they were inserted.
         } else if differs {
             copyAgain(
                 table, because: "its columns, key or partitions have changed",
@@ -225,6 +230,8 @@ extension CapturedTables {
             + "it then copies the table again"
     }
 
+    /// Stops the table's records and its copy. Its changes are left out from now on, so it must be copied when it
+    /// resumes.
     func stop(_ table: CapturedTable, _ reason: String) {
         (table.trouble, table.since, table.copy) = (reason, .max, nil)
         table.state?.hasGap = true

@@ -2,11 +2,13 @@ internal import Actors
 internal import Dataflow
 internal import Log
 
-/// Collects the rows of a change stream's transactions for the tables that the stream feeds.
+/// Buffers the rows that change data capture reads from a database's stream, by table, until their transaction has
+/// committed. Queries must never see half of a transaction.
 ///
 /// A ``ChangeStream`` adds the rows of the transaction that it is reading, and then commits or withdraws them. Between
-/// two transactions, the ``Capture`` moves the committed records into a batch with ``take(into:)``, so a batch never
-/// has only a part of a transaction. The records of a large transaction wait in a ``RecordSpool`` on disk.
+/// two transactions, the ``Capture`` moves the committed records into a batch for Dataprism's log with ``take(into:)``.
+/// The records of a large transaction wait in a ``RecordSpool`` on disk. If a table's existing rows are being read at
+/// the same time (its *copy*), the copy is told of each transaction too.
 final class CapturedTables {
     let all: [CapturedTable]
     /// A counter that grows whenever the fields of a table may have changed.
@@ -44,7 +46,8 @@ final class CapturedTables {
     var hasRecords: Bool { committedBytes > 0 }
     var isFull: Bool { committedBytes >= Self.batchBytes }
 
-    /// Call this before a transaction's row is added to a table. Returns false if the table leaves the row to its copy.
+    /// Call this before a transaction's row is added to a table. Returns false if the row must be skipped, because the
+    /// table's copy covers it or the table is stopped.
     ///
     /// - Parameter offset: any offset within the transaction's commit.
     @inline(__always)
@@ -68,6 +71,7 @@ final class CapturedTables {
         }
     }
 
+    /// Ends the open transaction, so that the next ``take(into:)`` includes its records.
     func commit(id: UInt32, end: UInt64) throws(ConnectorError) {
         if !touched.isEmpty { commitNumber += 1 }
         if touched.contains(where: { !$0.spooled.isEmpty }) {
@@ -135,7 +139,8 @@ final class CapturedTables {
             if table.needsSecondCopy {
                 // The chunks of a copy that has not begun will have these changes.
                 try table.copy?.second?.add(records, chunks)
-                // A look-up is never corrected, so it needs each change when it is committed.
+                // The result of a look-up join is never corrected later, so a looked-up table needs each change when it
+                // is committed.
                 guard table.fed.schema.use?.isLookedUp == true else { continue }
             }
             try add(records, chunks, of: table, to: &batch, placed, commit: hasOrder ? table.largeCommitNumber : nil)

@@ -4,7 +4,11 @@ internal import Log
 
 /// Decides when change data capture asks the database's catalogue whether the captured tables were altered.
 /// PostgreSQL's stream does not report alterations, and asking costs time. So the watch asks when the stream gives
-/// reason to doubt the last answer, and otherwise rarely.
+/// reason to doubt the last answer, and otherwise rarely. It first compares *fingerprints*, cheap texts that change
+/// when a table is altered, and reads a full description only where they differ.
+///
+/// On the same schedule, the watch retries stopped tables, looks for new tables, and reports the source's lag. The
+/// ``Capture`` loop calls it in each pass.
 final class CatalogueWatch {
     private typealias Instant = ContinuousClock.Instant
 
@@ -53,7 +57,8 @@ final class CatalogueWatch {
 
     func begin() async throws(ConnectorError) { list = TableList(try await task.positions()) }
 
-    /// Call it before each read of the stream. Returns how long that read may wait for a change.
+    /// Looks for tables that have lost their key, if that check is due. Call it before each read of the stream. Returns
+    /// how long that read may wait for a change.
     func lookBeforeReading(_ tables: CapturedTables) throws(ConnectorError) -> Duration {
         let hasMoved: Bool = exchange(&readOffset, with: stream.position.offset) != stream.position.offset
         let timeout: Duration = hasMoved ? Self.busyTimeout : Self.idleTimeout
@@ -73,7 +78,8 @@ final class CatalogueWatch {
         for id in ids {
             let fed: [CapturedTable] = tables.all.filter { $0.remote?.id == id }
             for table in fed { try tables.look(at: table) }
-            // A table that was renamed, or whose changes cannot be captured any more, is not included anew.
+            // A table that was renamed, or whose changes cannot be captured any more, is not published anew. Its
+            // updates are excluded instead, so that the database accepts them again.
             if fed.allSatisfy({ $0.trouble != nil || $0.remote?.id != id }) { try stream.excludeUpdates(of: id) }
         }
     }

@@ -2,8 +2,9 @@ internal import Actors
 internal import Dataflow
 internal import Log
 
-/// Collects the primary keys while a chunk (a range of rows) of a database table is copied. The rows can then be
-/// assigned to the log's partitions without ``KeyPlacement`` parsing the keys from the records again.
+/// Speeds up the copy of a database table's existing rows. A hash of each row's primary key decides its partition in
+/// Dataprism's log. This class collects the keys while a chunk (a range of rows) is encoded, so that ``KeyPlacement``
+/// need not parse them from the records again.
 final class ChunkKeys {
     private let columns: [(field: Int, builder: ColumnBuilder)]
 
@@ -53,7 +54,8 @@ final class ChunkKeys {
 }
 
 extension TaskBatch {
-    /// Takes the rows of a chunk. Their keys differ, so their order does not count.
+    /// Moves the rows of a chunk into the batch, divided by partition. Their keys all differ, so their order does not
+    /// matter.
     mutating func add(chunk rows: RowEncoder, to table: FedTable) {
         guard let keys: ChunkKeys = rows.keys.take(), rows.size > 0 else { return place(rows.take(), in: table) }
         let sets: [RecordSet] = rows.take().split(

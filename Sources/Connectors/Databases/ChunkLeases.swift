@@ -2,13 +2,15 @@ internal import Actors
 internal import Dataflow
 internal import Synchronization
 
-// Lets other nodes help with the first copy of a large database table. The node that reads the change stream lends
-// chunks (ranges of keys) to helper nodes, which read them from the database and append them to the log.
+// Lets other nodes help with the first copy of a large database table, that is, with reading the rows that it had
+// before change data capture began. The node that reads the change stream lends chunks (ranges of keys) to helper
+// nodes, which read them from the database and append them to Dataprism's log.
 
 /// The state of one chunk that was lent to a helper (decision 42).
 ///
 /// The lease moves through the cases of ``Stage``: the chunk's bounds are found, the helper gets an ``Order``, and the
-/// helper appends the rows together with an ``Answer``. Orders and answers travel as positions in the log.
+/// helper appends the rows together with an ``Answer``. Orders and answers travel as *positions*, the named values that
+/// a source stores in the log.
 final class ChunkLease: Sendable {
     /// Tells the helper which rows to read.
     struct Order: Sendable, Codable {
@@ -139,8 +141,8 @@ final class ChunkLeases {
         }
     }
 
-    /// Fences the helpers. An empty order stays in the log, so that the next task fences its helper if this task ends
-    /// first.
+    /// Fences the helpers, so that the log refuses their further appends. An empty order stays in the log for each
+    /// helper, so that the next task fences it if this task ends first.
     private func recall(_ helpers: [String]) async throws(ConnectorError) {
         var batch: TaskBatch = TaskBatch()
         for helper in helpers { batch.set(ChunkLease.orderPrefix + helper, to: []) }

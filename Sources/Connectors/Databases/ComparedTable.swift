@@ -8,7 +8,7 @@ internal import Reading
 // The database computes checksums over buckets of rows, so that only the buckets that differ have to be read.
 
 extension DatabaseConnector: ComparingConnector {
-    /// A source that polls less often cannot be waited for.
+    /// The longest polling interval that a comparison waits for. A source that polls less often cannot be compared.
     private static let pollIntervalMax: Duration = .seconds(10)
 
     func remoteSide(of table: FedTable, columns: Int, positions: [String: [UInt8]]) async throws(ConnectorError)
@@ -101,7 +101,8 @@ extension DatabaseConnector: ComparingConnector {
     }
 }
 
-/// The database's side when a table is compared with its copy in Dataprism.
+/// The database's side when a table is compared with its counterpart in Dataprism ("our" rows and columns). For a sink,
+/// it can also repair the rows that differ.
 ///
 /// Both sides sort their rows into buckets by key, and sum up hashes of the rows' texts. Only the buckets whose sums
 /// differ are read. The typed values then decide whether rows differ, so a value that the database spells differently
@@ -126,7 +127,8 @@ private struct ComparedTable: RemoteSide {
         _ columns: [ColumnSchema], _ fields: [TableBinding.Field], in table: RemoteTable, _ role: Role,
         _ link: DatabaseLink
     ) {
-        // Without modifiers, a value that our column has rounded differs. A vector needs its own to be read.
+        // The type modifiers are dropped, so that a value which our column has rounded shows as a difference. A vector
+        // keeps its modifier, because it cannot be read without one.
         schema = TableSchema(
             name: table.name, topic: "",
             columns: columns.map { own in
@@ -274,7 +276,7 @@ private struct ComparedTable: RemoteSide {
     func barrier() async throws(ConnectorError) -> Barrier? {
         guard case .source(let own, let interval) = role else { return nil }
         if let interval {
-            // A poll without changes leaves no position.
+            // A poll without changes stores no position to wait for, so this waits for one polling interval instead.
             try await ConnectorError.sleep(for: interval + .milliseconds(500))
             return { positions throws(ConnectorError) in try PollingSource.copyState(of: own, in: positions).isComplete
             }

@@ -4,8 +4,9 @@ internal import Dataflow
 internal import Log
 internal import Reading
 
-/// The records that make a table with a key equal to a new copy of the database's table. Appending only these records
-/// keeps a repeated copy from writing every row to the log again.
+/// When a database source has missed changes, it reads the whole table again, which is called a *copy*. Appending that
+/// copy would write every row to Dataprism's log a second time. This type compares the copy with the log, and computes
+/// only the records that make a table with a key equal to the copy. ``SecondCopy`` uses it.
 ///
 /// A record of the copy is left out only if its key's last record in the log has the same bytes, and gives the same
 /// values. The values may differ where the table converts the records of former columns. A row in doubt is appended
@@ -22,8 +23,8 @@ struct CopyDifference: Sendable {
         let ends: [Int64] = try await task.ends(of: table)
         let starts: [Int64] = try await task.beginnings(of: table)
         var comparison = CopyComparison(table, task, offsets: zip(starts, ends).map { min($0, $1)..<$1 }, copy: copy)
-        // With `newest_by`, a key's last record need not be its row. Until a schema version has ends, its records have
-        // no known values.
+        // With `newest_by`, a key's last record need not be its current row. And until the end offsets of a schema
+        // version are known, the values of its records are unknown. In both cases the whole copy is appended.
         var isComparable: Bool =
             table.schema.options["newest_by"] == nil
             && table.schema.lineage?.schemaVersions.contains { $0.ends == nil } != true
@@ -44,7 +45,8 @@ struct CopyDifference: Sendable {
 /// Compares the records of a copy with the rows that a range of the log leaves.
 private struct CopyComparison {
     private let table: FedTable
-    /// The version of the table that serves. The task's table also has the columns that only another version has.
+    /// The table as queries see it. While a change of the pipeline is being deployed, `table` also has the columns that
+    /// only the table's other version has.
     private let serving: TableSchema
     private let task: SourceTask
     /// The range of offsets that is compared in each partition.
@@ -67,7 +69,7 @@ private struct CopyComparison {
         goneRows = offsets.map { _ in [] }
     }
 
-    /// Returns false if records were deleted meanwhile.
+    /// Compares the copy with the log. Returns false if the log has deleted some of the records meanwhile.
     mutating func run() async throws(ConnectorError) -> Bool {
         let count: Int = offsets.reduce(0) { $0 + $1.count }
         let logged = KeySteps(keysMax: count)

@@ -3,11 +3,12 @@ internal import Dataflow
 internal import Log
 internal import Reading
 
-/// The connector for PostgreSQL and MySQL. It declares and checks the options, and makes the sources and sinks.
+/// The connector for PostgreSQL and MySQL. It declares and checks the options, makes the sources and sinks, and
+/// *probes* a database: it reports a table's columns, how they have changed, and which settings or rights are missing.
 ///
 /// A source captures a table's changes (``CaptureSource``), or polls the table if it has the option `cursor`
-/// (``PollingSource``). A sink keeps a table equal to its input (``DatabaseSink``). What differs between the databases
-/// is behind ``DatabaseSession``.
+/// (``PollingSource``). A sink keeps a database table equal to a table or view (``DatabaseSink``). The protocol
+/// ``DatabaseSession`` hides the differences between the two databases.
 struct DatabaseConnector: ConsumingConnector {
     let description: ConnectorDescription
     let kind: any (DatabaseSession & SendableMetatype).Type
@@ -167,6 +168,8 @@ struct DatabaseConnector: ConsumingConnector {
         return findings
     }
 
+    /// Probes the database's table for a new source: finds its columns and key, lists the obstacles to reading it, and
+    /// fetches sample rows.
     private func look(
         at declared: TableSchema, _ remote: RemoteTable, _ probe: Probe, _ session: any DatabaseSession,
         _ findings: inout Findings

@@ -3,8 +3,10 @@ internal import Dataflow
 internal import Log
 internal import Synchronization
 
-// Finds out where a database's log ends now, and reports how far a source has read. A query that must see everything
-// committed in the database waits until the source has reached that end.
+// A user may commit to a database and then query Dataprism, expecting to see that commit. Such a query waits until the
+// source has read as far as the database's own log (the WAL or the binary log) reached when the query began. This file
+// provides both sides of that comparison for PostgreSQL and MySQL: it finds where the database's log ends now, and
+// reports how far a source has read.
 
 extension DatabaseConnector: PositionedConnector {
     func positioning(of table: TableSchema) -> Positioning {
@@ -21,7 +23,7 @@ final class DatabaseEnds: EndFinder {
     /// The identity of the server that the stream reads.
     private let server: String
     private let link: DatabaseLink
-    /// A flush waits for the server's disk, and must not hold up the questions.
+    /// A separate connection for flushes, because a flush waits for the server's disk and must not hold up ``end()``.
     private let flushLink = Mutex<DatabaseLink?>(nil)
     /// Whether the link's session is known to reach that server. After an error, the link connects anew.
     private let isChecked = Atomic(false)

@@ -2,12 +2,13 @@ internal import Actors
 internal import Dataflow
 internal import Reading
 
-/// Keeps a database table equal to a sink's input, exactly once. Each batch is written in one transaction, together
-/// with a marker row that records the batch as written.
+/// Keeps a database table equal to a table or view of Dataprism, exactly once. After a crash, the sink must know
+/// whether its last batch of changes has arrived. So each batch is written in one transaction, together with a
+/// *marker*: a row in the database's table `_dataprism_sinks` that records the batch as written.
 ///
-/// The note that the log stores for a batch has a random name, which identifies the sink's marker row, and the batch's
-/// number. A sink that begins anew gets a new name, so it never mistakes another sink's marker for its own. The numbers
-/// have no gaps, so the marker also shows whether the server has lost batches.
+/// Before a batch is written, Dataprism's log stores a note with the batch's number and a random name, which identifies
+/// the sink's marker row. A sink that begins anew gets a new name, so it never mistakes another sink's marker for its
+/// own. The numbers have no gaps, so the marker also shows whether the server has lost batches.
 actor DatabaseSink: SinkTarget {
     private let sink: SinkDefinition
     private let name: String
@@ -20,7 +21,7 @@ actor DatabaseSink: SinkTarget {
     private struct Marker: Sendable {
         let sink: String
         var batch: Int64
-        /// The rows of the batch below this number have arrived, or were passed.
+        /// The rows of the batch below this index have arrived, or were skipped.
         var written: Int64 = .max
 
         init(sink: String, batch: Int64) { (self.sink, self.batch) = (sink, batch) }
@@ -37,6 +38,8 @@ actor DatabaseSink: SinkTarget {
         (self.sink, name, self.link, self.followsColumns) = (sink, table, link, followsColumns)
     }
 
+    /// Creates or adapts the database's table. Returns whether the batch that `record` describes has arrived, or true
+    /// if there is no such batch.
     func open(_ record: SinkRecord?) async throws(ConnectorError) -> Bool {
         let sink: SinkDefinition = sink
         let name: String = name
@@ -107,7 +110,8 @@ actor DatabaseSink: SinkTarget {
             session.name(of: table.marks), SQLSpelling.quoted(table.sink.name, by: "'")
         )
         let (full, resync): (String, String) = (table.table.fullName, "resync the sink, with ALTER SINK … RESYNC")
-        // A second row says how many rows the table must at least have, or −1 if others take them away.
+        // A second marker row says how many rows the table must at least have, which reveals a table that was emptied.
+        // It has −1 if others are known to remove rows.
         let counter: String = mark.sink + " rows"
         try session.query(session.isMySQL ? "BEGIN" : "BEGIN; SET CONSTRAINTS ALL DEFERRED")
         // This also waits for a transaction of an earlier try.
@@ -137,7 +141,8 @@ actor DatabaseSink: SinkTarget {
                 "\(full) has only \(done.batch) of the \(mark.batch - 1) batches that were written: its server was restored "
                     + "or replaced. Empty the table, and \(resync)")
         }
-        // A node of an earlier release does not update the counter, so the counter is valid only for the last batch.
+        // An earlier version of Dataprism does not update the counter, so the counter is valid only if it was written
+        // with the last batch.
         let least: Int64 = read(counter).flatMap { $0.batch == done.batch || $0.written < 0 ? $0.written : nil } ?? 0
         let staying: Int64 = max(least - Int64(write.removedCount), 0)
         if staying > 0, try isEmpty() {

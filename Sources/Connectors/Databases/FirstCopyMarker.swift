@@ -1,11 +1,13 @@
 internal import Actors
 internal import Dataflow
 
-/// A stored position that records that a captured or polled database table was once copied completely. Queries may use
-/// the table from then on, so each later copy must be a ``SecondCopy``, which replaces the rows all at once.
+/// Records that a database source has once finished reading all existing rows of its table (a *copy*). Queries may use
+/// the table from then on, and must not see it half loaded. So each later copy must be a ``SecondCopy``, which replaces
+/// the rows all at once.
 ///
-/// The marker outlasts a reset. Its value is the time at which the source was created, which distinguishes the source
-/// from an earlier source over the same topic. This is a stored format.
+/// The marker is one of the source's *positions*, the named values that it stores in the log, and outlasts a reset of
+/// the source. Its value is the time at which the source was created, which distinguishes the source from an earlier
+/// source over the same topic. This is a stored format.
 enum FirstCopyMarker {
     static func name(_ table: FedTable) -> String { "complete/" + table.schema.topic }
 

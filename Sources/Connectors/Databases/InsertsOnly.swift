@@ -7,7 +7,8 @@ internal import Reading
 
 extension RemoteTable {
     /// Returns why a source would miss this table's updates and deletions, and what to do. Returns nil if it would not,
-    /// or if the user has accepted that. The sources of earlier releases were never checked, and go on.
+    /// or if the user has accepted that. Sources that earlier versions of Dataprism created were never checked, and
+    /// keep running.
     func whyOnlyInserts(reach schema: TableSchema) -> String? {
         guard id != 0, schema.primaryKey.isEmpty, schema.rules.refusesUnsafeDefinitions, !schema.takesInsertsOnly
         else {

@@ -1,10 +1,11 @@
 internal import Dataflow
 
 /// Checks whether a key from a database fits the key column of the source's table, which may be narrower than the
-/// database's column.
+/// database's column: `integer` against `bigint`, for example. ``RowEncoder`` checks each row.
 ///
-/// A record whose key is outside the range has no correct partition. The record is refused permanently, because
-/// otherwise it would become a row in the wrong partition when the column is widened.
+/// A hash of the key decides a record's partition in the log, so a record whose key is out of range has no correct
+/// partition. The record is refused permanently, because otherwise it would become a row in the wrong partition when
+/// the column is widened.
 enum KeyLimit {
     case number(most: UInt64)
     case characters(Int)

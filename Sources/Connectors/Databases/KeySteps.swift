@@ -1,11 +1,12 @@
 internal import Actors
 internal import Log
 
-/// A disk-backed list of *steps*, each of which says what one record does to its key: put, delete or sweep.
-/// ``CopyDifference`` replays the steps to compare a table's log with a new copy.
+/// Scratch storage with which ``CopyDifference`` compares a table's records in the log with rows that were read again
+/// from the database (a *copy*). Both may be far larger than the memory.
 ///
-/// The steps are divided by key into *shares* that each fit into memory, so a table of any size can be compared with
-/// one pass over its records.
+/// Each record is reduced to a small *step*, which says what the record does to its key, such as putting or deleting
+/// the row. The steps are kept on disk, divided by key into *shares* that each fit into memory. So a table of any size
+/// can be compared with one pass over its records.
 final class KeySteps {
     struct Step: BitwiseCopyable {
         enum Kind: UInt8 {

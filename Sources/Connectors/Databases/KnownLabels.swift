@@ -1,7 +1,8 @@
 internal import Dataflow
 
-/// The labels that the enum columns of a captured table are known to have. PostgreSQL's stream does not say that an
-/// enum has got a label, so a row with an unknown label is the first sign of it.
+/// Notices `ALTER TYPE … ADD VALUE` on an enum column whose changes are being captured. PostgreSQL's stream does not
+/// report a new label, so a row with an unknown label is the first sign of it. ``RowEncoder`` shows each row to this
+/// type, and the capture reads the table's description again when a new label has appeared.
 struct KnownLabels {
     private var columns: [(field: Int, labels: [[UInt8]])]
     private var hasNewLabel: Bool = false

@@ -2,8 +2,8 @@ internal import Actors
 internal import Dataflow
 internal import Synchronization
 
-/// A pool of database sessions. The sinks of a node share the sessions if they log in to the same database in the same
-/// way.
+/// A pool of database sessions, so that many sinks do not need a connection each. The sinks of a node share a pool if
+/// they log in to the same database in the same way.
 actor LinkPool {
     private let access: DatabaseAccess
     private var idle: [DatabaseLink] = []
@@ -37,7 +37,7 @@ actor LinkPool {
 
     private init(_ access: DatabaseAccess) { self.access = access }
 
-    /// `body` must leave no transaction open, unless it throws.
+    /// Waits for a free session, and runs `body` with it. `body` must leave no transaction open, unless it throws.
     func run<Value: Sendable>(
         _ body: @escaping @Sendable (any DatabaseSession) throws(ConnectorError) -> Value
     ) async throws(ConnectorError) -> Value {

@@ -1,10 +1,13 @@
 internal import Actors
 internal import Dataflow
 
-/// The columns that were added to a database's table, for a source that follows new columns.
+/// Tracks the columns that were added to a database's table, for a source that takes its columns from the database.
 ///
-/// Their values go into the log at once, although no query sees them yet. The release that adds the columns to the
-/// source therefore needs no new copy of the table. This is a stored format.
+/// Such a column reaches the source's table only with a *release*, a deployed change of the pipeline's SQL. If its
+/// values were left out until then, the whole database table would have to be read again (a *copy*). So the values go
+/// into the log at once, although no query sees them yet. This type says which columns are logged in that way, and
+/// whether a copy is still needed. It also remembers the columns that the user has *declined* to read. This is a stored
+/// format.
 struct NewColumns: Sendable, Equatable, Codable {
     struct Column: Sendable, Equatable, Codable {
         let id: Int
@@ -14,7 +17,8 @@ struct NewColumns: Sendable, Equatable, Codable {
         var value: String?
     }
 
-    /// How the rows get the values of a column that the source has begun to read.
+    /// How the existing rows get the values of a column that the source has begun to read: they need nothing, a copy of
+    /// the rows that have a value there, or a copy of all rows.
     enum Filling { case nothing, copyOfValues, copy }
 
     private(set) var columns: [Column] = []
@@ -22,7 +26,8 @@ struct NewColumns: Sendable, Equatable, Codable {
     private var written: Set<String>
     /// By the id of each declined column, the name under which it was declined. nil for none.
     private var declined: [Int: String]?
-    /// See ``SourceUse/hasFormerNodes``. New columns are plain texts meanwhile.
+    /// Set while the cluster has older nodes that lack types such as enums (``SourceUse/hasFormerNodes``). New columns
+    /// of such types are plain texts meanwhile.
     private var hasFormerNodes: Bool?
 
     init(for schema: TableSchema) {
@@ -109,7 +114,8 @@ struct NewColumns: Sendable, Equatable, Codable {
         columns.removeAll { new in !unserved.contains { $0.id == new.id } }
         for remote in unserved where binding.table.id == old.id && !old.columns.contains(where: { $0.id == remote.id })
         {
-            // A column that came and went in between may have had this name in the stream.
+            // A gap in the ids shows a column that was added and dropped between the two descriptions. It may have had
+            // this name in the stream.
             let last: Int = old.lastID ?? old.columns.map(\.id).max() ?? 0
             let hasGap: Bool =
                 old.id != 0 && binding.table.columns.count { $0.id > last && $0.id <= remote.id } < remote.id - last

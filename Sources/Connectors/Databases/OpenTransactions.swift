@@ -1,7 +1,8 @@
 internal import Actors
 
-// Lets a polling source find the rows of slow transactions. Such rows commit with cursor values that the source has
-// already passed, so the source tracks the database's open transactions and reads back when one ends.
+// Lets a source that polls a table by a cursor column, such as `updated_at`, find the rows of slow transactions. A row
+// stamped 10:00 may commit at 10:05, when the source has already passed that value. So `PollingSource` tracks the
+// database's open transactions, and reads back far enough when one ends.
 
 /// A transaction of the database that may yet commit rows. This is a stored format.
 struct OpenTransaction: Equatable, Codable {
@@ -19,8 +20,9 @@ protocol TransactionLister {
 
 /// The transactions that a polling source has seen open, and how far back their rows may lie. This is a stored format.
 ///
-/// A transaction takes its cursor values after it has begun. So these are higher than the highest value that the table
-/// had before the last look which did not show the transaction. When it ends, the source reads again from that value.
+/// A *look* is one reading of the list of open transactions. A transaction takes its cursor values after it has begun.
+/// So they are higher than its *floor*: the highest value that the table had before the last look which did not show
+/// the transaction. When the transaction ends, the source reads again from that floor.
 struct OpenTransactions: Equatable, Codable {
     /// A cursor value, as the database's literal. nil stands for the table's beginning.
     struct Floor: Equatable, Codable {

@@ -1,13 +1,13 @@
-/// Tracks which partitions of a captured PostgreSQL table are empty. The change stream does not report the rows that
-/// come or go with a partition, so attaching or dropping one needs a new copy of the table unless the partition is
-/// known to be empty. This is a stored format.
+/// Tracks which partitions of a PostgreSQL table are empty, while the table's changes are captured. The change stream
+/// does not report the rows that come or go with a partition. So attaching or dropping a partition forces the source to
+/// read the whole table again (a *copy*), unless the partition is known to be empty. This is a stored format.
 struct PartitionFacts: Sendable, Equatable, Codable {
     /// A partition seems to have been empty when it was attached. The stream has yet to confirm that.
     struct Claim: Sendable, Equatable, Codable {
         let partition: String
-        /// The transaction that wrote the first row that the partition has ever had. The stream must tell it before
-        /// ``deadline``. If this is nil, the partition had no rows at ``deadline``, and the stream must tell none
-        /// before.
+        /// The transaction that wrote the first row that the partition has ever had. The stream must deliver that
+        /// transaction before the offset ``deadline``. If this is nil, the partition had no rows at ``deadline``, and
+        /// the stream must deliver no row of it before that offset.
         let writer: UInt32?
         let deadline: UInt64
     }
@@ -41,7 +41,7 @@ extension CapturedTables {
         return facts.claims.first { $0.partition == id && $0.writer != nil }?.writer
     }
 
-    /// Copies the tables whose claims the stream has passed without confirming them.
+    /// Orders a new copy of each table with a claim whose deadline the stream has passed without confirming the claim.
     func settleClaims(at offset: UInt64) {
         for table in all {
             let passed = table.state?.binding.partitions?.claims.filter { $0.deadline <= offset } ?? []

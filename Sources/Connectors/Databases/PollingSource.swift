@@ -4,7 +4,9 @@ internal import Log
 internal import Reading
 
 /// The source that polls a database table or view instead of capturing its changes. Each poll, or *pass*, reads the
-/// rows whose cursor column (such as `updated_at`) has grown.
+/// rows whose cursor column (such as `updated_at`) has grown. The first pass reads all rows, and so does a pass after
+/// the table was replaced or its columns have changed. "Our" columns and rows are those of the source's table in
+/// Dataprism.
 ///
 /// A pass begins at the highest value from the start of the last pass. Transactions do not commit in the order of their
 /// values, so a pass goes further back when a slow transaction has ended (see ``OpenTransactions``). The option
@@ -19,7 +21,7 @@ struct PollingSource: SplitSource {
         var server: String
         /// The highest value at the start of the last pass. nil in the first pass, which reads all rows.
         var passed: String?
-        /// The highest cursor value of the running pass. The next property has that pass's last row.
+        /// The highest cursor value of the running pass. `after` identifies the last row that this pass has read.
         var highest: String?
         var after: [String]?
         /// Where our partitions ended before the first pass.
@@ -90,7 +92,8 @@ struct PollingSource: SplitSource {
                 try await task.submit(batch)
             }
             task.report(SourceLag(records: 0, microseconds: 0))
-            // A release that waits for new columns need not wait for the next poll.
+            // The wait ends early if the table's schema changes, so that a deployment which adds columns need not wait
+            // for the next poll.
             let due: ContinuousClock.Instant = .now + interval
             var seen: Int = version
             repeat {
@@ -135,7 +138,8 @@ struct PollingSource: SplitSource {
         ConnectorError("the database has no table \(fed.schema.remoteName) with a column \"\(cursor)\"")
     }
 
-    /// Takes a new description, and tells the driver what has changed.
+    /// Takes a new description of the database's table, and stores its schema changes in the log for the cluster to act
+    /// on.
     private func follow(_ described: RemoteTable, _ fed: FedTable, _ task: SourceTask, _ position: inout Position)
         async throws(ConnectorError) -> TableBinding
     {
@@ -161,6 +165,8 @@ struct PollingSource: SplitSource {
         return binding
     }
 
+    /// Runs one pass: decides where it begins, reads the rows in chunks, and appends those that are new or changed.
+    ///
     /// - Parameter hiddenBecause: why the database does not show the open transactions. nil if it does.
     private func pass(
         _ fed: FedTable, _ session: any DatabaseSession, _ task: SourceTask, _ position: inout Position,
@@ -173,7 +179,7 @@ struct PollingSource: SplitSource {
         guard var table: RemoteTable = try session.describe(fed.schema.remoteName),
             let column: RemoteColumn = table[cursor]
         else { throw missingTable(fed) }
-        // A query has the rows of tables that inherit from it.
+        // A poll also reads the rows of the tables that inherit from this one.
         table.excludesChildren = false
         var binding: TableBinding = try await follow(table, fed, task, &position)
         binding.wasUnique = binding.wasUnique ?? position.wasUnique
@@ -195,17 +201,17 @@ struct PollingSource: SplitSource {
         let highest: String = try session.row(
             "SELECT \(session.literal(of: column)) FROM (SELECT min(\(name)) AS \(name) FROM (\(top)) AS top) AS m",
             count: 1)[0]
-        // Without its newest rows, the table was emptied or restored. If this were asked first, `highest` could hide
-        // that.
+        // A table that has lost its newest rows was emptied or restored. This is checked after `highest` is read,
+        // because in the other order `highest` could hide that.
         let hasGoneBack: Bool =
             position.passed == nil ? false : try session.query("\(past) AND \(name) >= \(start) LIMIT 1").isEmpty
-        // The rows that do not change lack a new column.
+        // A new column needs a pass over all rows, because the rows that do not change would never get its values.
         let lacksColumns: Bool = stored.fed.map { !Set($0).isSuperset(of: position.fed ?? []) } ?? false
         let mayFitNow: Bool =
             position.isOutdated.take() ?? stored.misfit.map { $0.columns != SchemaMismatch.signature(of: fed.schema) }
             ?? false
         let isReplaced: Bool = hasGoneBack || stored.table ?? table.id != table.id
-        // A pass that only fills new columns changes no row that serves.
+        // A pass that only fills new columns changes nothing that queries see, and needs no second copy.
         if isReplaced || mayFitNow, position.ends == nil { position.isSecondCopy = true }
         if !lacksColumns, isReplaced {
             // The table's owner may delete rows because Dataprism has them, as from an outbox. So our rows stay.
@@ -229,7 +235,7 @@ struct PollingSource: SplitSource {
         var conditions: [String] = []
         var warnings: [String] = binding.warnings(for: fed.schema)
         if let problem: String = Self.missingOverlap(table, fed.context.options, hiddenBecause: hiddenBecause) {
-            // A source of an earlier release goes on with the default overlap.
+            // A source that an earlier version of Dataprism created goes on with the default overlap.
             if fed.schema.rules.refusesUnsafeDefinitions { throw ConnectorError(problem) }
             warnings.append(problem)
         }
@@ -326,7 +332,8 @@ struct PollingSource: SplitSource {
         if isWhole { report(trouble == nil && position.misfit == nil ? nil : .failing) }
     }
 
-    /// Call it at the start of a pass: after the highest value was read, and before any row is.
+    /// Updates the list of open transactions. Call it at the start of a pass: after the highest value was read, and
+    /// before any row is.
     private func lookAtTransactions(_ session: any DatabaseSession, _ position: inout Position)
         async throws(ConnectorError)
     {

@@ -5,7 +5,8 @@ internal import Log
 // cutting a large result into batches.
 
 extension RecordSet {
-    /// The polled rows that pass a test. The deletion that stands before a refused row shares that row's fate.
+    /// Returns the polled rows that pass a test. A row that the table will refuse comes after a deletion of its key,
+    /// and that deletion is kept or dropped together with the row.
     func filteringRows(_ isIncluded: (UnsafeRawBufferPointer) -> Bool) -> RecordSet {
         var included = RecordSet()
         var deletion: [UInt8]?

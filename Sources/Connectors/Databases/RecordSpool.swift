@@ -13,6 +13,7 @@ final class RecordSpool {
     private var file: ScratchFile?
     private var size: Int = 0
 
+    /// Writes records to the file, and returns the chunks from which they can be loaded again.
     func keep(_ records: RecordSet) throws(ConnectorError) -> [PackedRecords] {
         let all: RecordBatch = RecordBatch(firstOffset: 0, appendTime: 0, records: records)
         let step: Int = records.count / (records.bytes.count / Self.chunkBytes + 1) + 1

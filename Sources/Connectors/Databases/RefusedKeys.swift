@@ -1,8 +1,10 @@
 internal import Reading
 
-/// Remembers the keys of a captured table whose newest rows became dead letters, so that the table has no row for them.
-/// PostgreSQL leaves unchanged long values out of an update. For these keys the table cannot supply such values, so the
-/// update must be refused too.
+/// Remembers the keys whose newest rows from a database were *refused*: they became dead letters, so the source's table
+/// has no row for these keys.
+///
+/// PostgreSQL's change stream leaves unchanged long values out of an update, and the table normally fills them in from
+/// its stored row. For these keys it cannot, so ``RowEncoder`` must refuse the update too.
 struct RefusedKeys: Sendable, Equatable {
     /// This is a stored format. Once there are too many keys, it has only ``anyKey``.
     private(set) var hashes: Set<UInt64>
@@ -35,7 +37,7 @@ struct RefusedKeys: Sendable, Equatable {
 extension CapturedTable {
     /// Puts the refused keys into the state that is appended next.
     ///
-    /// - Parameter hashes: those of a chunk of the table's copy.
+    /// - Parameter hashes: the keys that were refused in a chunk of the table's copy.
     func storeRefusedKeys(adding hashes: Set<UInt64> = []) {
         rows.refused.formUnion(hashes)
         if rows.refused.hashes != state?.refused ?? [] { state?.refused = rows.refused.hashes }

@@ -1,8 +1,9 @@
 internal import Dataflow
 
 // Handles database columns whose values Dataprism stores as text but must not compare as text: enums, network
-// addresses, and types that Dataprism lacks. A column's *own type* is the type modifier that says how its values
-// compare.
+// addresses, and types that Dataprism lacks. An enum such as (`low`, `high`), for example, sorts by the order of its
+// labels. A column's *own type* is the type modifier that says how its values compare. This file gives a source's
+// columns that modifier, and reports when it changes in the database.
 
 /// ``RemoteColumn/schema(isKey:)`` says only which values a column has, which decides what fits into a column on either
 /// side. These members add the own type, for the sources that take their columns from the database.
@@ -35,7 +36,7 @@ extension RemoteColumn {
 }
 
 extension RemoteTable {
-    /// The names of the address columns that an earlier release has described as plain texts.
+    /// The names of the address columns that an earlier version of Dataprism has described as plain texts in `former`.
     func addressColumns(unknownTo former: RemoteTable) -> [String] {
         columns.filter { column in
             column.ownType?.isAddress == true
@@ -45,10 +46,11 @@ extension RemoteTable {
 }
 
 extension TableBinding {
-    /// Completes the changes of the columns' values with the changes of how they compare, such as an enum's new label.
+    /// Adds the changes in how columns compare, such as an enum's new label, to the schema changes in `given`.
     ///
-    /// A column of an upstream type always follows the database. A plain text does so only in a source that has found
-    /// its columns by the present rules. In other sources, a user or an earlier release has chosen text.
+    /// A column that already has a database's own type always follows the database. A plain text column does so only in
+    /// a source that has taken its columns from the database under the present rules. In other sources, a user or an
+    /// earlier version of Dataprism has chosen text.
     func withOwnTypes(_ given: [SchemaChange], of schema: TableSchema) -> [SchemaChange] {
         let findsOwnTypes: Bool = schema.rules.findsDatabaseTypes
         var changes: [SchemaChange] = given

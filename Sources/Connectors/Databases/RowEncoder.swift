@@ -4,10 +4,14 @@ internal import Glibc
 internal import Log
 internal import Reading
 
-/// Turns the rows of a database into the log records of one table.
+/// Turns the rows that a source reads from PostgreSQL or MySQL into the JSON records that Dataprism's log stores for
+/// one table. Change streams, table copies and polls all use it.
 ///
 /// The caller puts the text of each field into ``cells`` and calls ``add()``, or fills ``former`` and calls
 /// ``addDeletion()``. The records collect in the encoder until the caller removes them with ``take(from:)``.
+///
+/// A row that the table cannot hold is *refused*: it becomes a dead letter. The encoder finds such rows beforehand with
+/// a ``RowValidator`` ("judging"), so that it can delete the key's outdated row as well.
 final class RowEncoder {
     /// A value's text, as SQL reads it. A binary value of MySQL is the bytes themselves.
     struct Cell {
@@ -60,8 +64,8 @@ final class RowEncoder {
 
     /// The size limit of a record. A larger row becomes a dead letter.
     var recordBytesMax: Int = TableSchema.databaseRecordBytesMax
-    /// Whether a deletion of its key comes before each row that the table refuses. A copy needs none, because its sweep
-    /// removes the rows that it has not replaced.
+    /// Whether a deletion of its key comes before each row that the table refuses. A copy of the whole table needs no
+    /// such deletions, because its end removes all rows that it has not replaced.
     var removesFormerRows: Bool = false
     /// The keys whose newest rows were refused. The set is up to date right after records were taken.
     var refused = RefusedKeys()
@@ -173,7 +177,8 @@ final class RowEncoder {
 
     // MARK: Adding
 
-    /// A stream fills only the first field of each column. Call this afterwards.
+    /// Fills the fields that read the same database column as an earlier field. Call it after a stream has filled the
+    /// first field of each column.
     @inline(__always)
     func fillDuplicates() {
         for (first, later) in duplicates {
@@ -397,7 +402,8 @@ final class RowEncoder {
 
     // MARK: Taking
 
-    /// Takes all records, and gives them these places. A row that is refused and its key's deletion share a place.
+    /// Takes all records, and gives each a *place*, its number in the order of commits. A refused row and its key's
+    /// deletion share a place.
     ///
     /// - Parameter places: one for each record that was added.
     func take(placedAt places: [Int32]) -> RecordSet {
@@ -439,7 +445,7 @@ final class RowEncoder {
             lengths: Array(lengths[start.count...]))
     }
 
-    /// Takes back records that were only added to be quoted.
+    /// Takes back records that were only encoded to be quoted in a dead letter or returned separately.
     private func remove(from start: Position) -> RecordSet {
         defer { cut(at: start) }
         return addedRecords(from: start)

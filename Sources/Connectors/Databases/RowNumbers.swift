@@ -4,11 +4,14 @@ internal import Dataflow
 internal import Log
 internal import Reading
 
-/// Gives a synthetic key, `_row`, to the rows of a captured database table that has no key, so that updates and
-/// deletions can be applied. The key is a hash of the row's values plus the row's number among equal rows. A deletion
-/// takes the highest number. This is a stored format.
+/// Gives a synthetic key, `_row`, to the rows of a database table that has no key, so that its captured updates and
+/// deletions can be applied. The key is a hash of the row's values plus the row's number among equal rows: three equal
+/// rows get the numbers 0, 1 and 2, and a deletion takes the highest number. This is a stored format.
+///
+/// The counts of equal rows live in memory. After a restart they are rebuilt from the log, or from a new *copy*, which
+/// reads all rows of the database's table again.
 final class RowNumbers {
-    /// What the log keeps of the last copy.
+    /// Where the last copy began in the log. It is stored so that the counts can be rebuilt from there.
     struct Start: Sendable, Equatable, Codable {
         /// The end offsets of the table's partitions before the copy.
         var ends: [Int64]

@@ -3,8 +3,9 @@ internal import Dataflow
 internal import Log
 internal import Reading
 
-/// Finds out which of a ``RowEncoder``'s rows the table will refuse, before they are appended. A dead letter changes no
-/// row, so the source itself must remove the row that the key had before.
+/// Finds out which of a database's rows the source's table will refuse, before ``RowEncoder`` hands them to the log.
+/// Suppose that an update gives a row a value that does not fit its column. The update becomes a dead letter, which
+/// changes no row, so the outdated row would stay. The source must know this to delete that row itself.
 ///
 /// The table's own decoder decides, so no reason for a dead letter is missed. Rows are decoded together, and no values
 /// are built.
@@ -27,7 +28,7 @@ final class RowValidator {
 
     init(for schema: TableSchema) {
         var serving: TableSchema = schema.present
-        // The further columns belong to the other version of a release.
+        // The further columns belong only to the table's other version, while a change of the pipeline is deployed.
         serving.columns = Array(serving.columns.prefix(schema.use?.servingCount ?? .max))
         decoder = SourceDecoder(schema: serving, partition: 0)
         decoder.needs = serving.sourceColumns.map { _ in .nothing }

@@ -3,9 +3,12 @@ internal import Dataflow
 internal import Log
 internal import Reading
 
-/// Records that a new copy has a row which the source's columns refuse, because they differ from the database's
-/// columns. Such a copy must not remove rows, since the rows may fit once the columns are altered. This is a stored
-/// format.
+/// Protects a source's rows when a database table is read again in full (a *copy*). A copy normally ends by removing
+/// the rows that it has not brought. But if the source's columns refuse rows because they differ from the database's
+/// columns, that would remove rows which the database still has, and which may fit once the columns are altered.
+///
+/// This type finds and records the first such row, and words the advice for the user. While it is set, the copy removes
+/// no rows. This is a stored format.
 struct SchemaMismatch: Sendable, Equatable, Codable {
     /// The message of the row's dead letter.
     let message: String

@@ -3,12 +3,12 @@ internal import Dataflow
 internal import Log
 internal import Synchronization
 
-/// A repeated copy of a database table whose first copy already serves queries, as is needed after changes were missed.
-/// The new rows, and the changes that come meanwhile, wait in a temporary file.
+/// Reads a database table again in full (a *copy*) while queries already use the rows of an earlier copy, as is needed
+/// after changes were missed. The new rows, and the changes that come meanwhile, wait in a temporary file.
 ///
-/// When the last chunk is there, another thread compares them with the table's records. The rows that differ then go
-/// into the log in one append, so readers get either all former rows or all new rows. A task that starts anew also
-/// starts the copy anew. See docs/decisions/0133-second-copies.md.
+/// When the last chunk of rows is there, another thread compares them with the table's records. The rows that differ
+/// then go into the log in one append, so readers get either all former rows or all new rows. A source that restarts
+/// also starts the copy anew. See docs/decisions/0133-second-copies.md.
 final class SecondCopy {
     /// The literals of the last key that was read. nil before the first chunk.
     var lastKey: [String]?

@@ -13,8 +13,8 @@ extension ConnectorOption {
 }
 
 extension SinkTable {
-    /// The key of the row in the table of markers that has the sink's last columns. Only changes since then are passed
-    /// on, so the table's owner may choose narrower types.
+    /// The key of the row that stores the sink's last columns, in the bookkeeping table `_dataprism_sinks` (the table
+    /// of markers). Only changes since then are passed on, so the owner of the target table may choose narrower types.
     private var columnsMark: String { "columns \(Origin(name: "\(sink.id) \(sink.name) \(table.name)").id)" }
 
     /// Adds and widens the table's columns as the sink's have changed. Returns whether it has altered the table.

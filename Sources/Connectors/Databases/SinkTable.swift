@@ -1,8 +1,9 @@
 internal import Actors
 internal import Dataflow
 
-/// Describes the database table that a ``DatabaseSink`` writes to: whether the table exists, how rows are spelled for
-/// it, and which values it may not hold exactly. The type also creates the table and the table of markers.
+/// Describes the database table that a ``DatabaseSink`` writes to: whether the table exists, how rows are spelled in
+/// SQL for it, and which values it may not hold exactly. The type also creates that table and the *table of markers*,
+/// `_dataprism_sinks`, in which sinks record the batches that they have written.
 struct SinkTable: Sendable {
     let sink: SinkDefinition
     let table: RemoteTable
@@ -12,7 +13,7 @@ struct SinkTable: Sendable {
     private let hasMarks: Bool
     let traits: TargetTraits
     private(set) var format: SQLRowFormat
-    /// The columns of the key in which the table may take different values for the same.
+    /// The key columns in which the table may treat different values as equal, because of a collation or of rounding.
     private(set) var looseKey: [String] = []
     /// Warnings about values that the table may not hold exactly.
     private(set) var notes: [String] = []
@@ -43,7 +44,7 @@ struct SinkTable: Sendable {
             let exact: String? = own.type == .text ? traits.exact[column.name] : nil
             let cast: String? = traits.casts[column.name]
             var parts: [String] = exact.map { ["\(name)=", " AND \($0)=", ""] } ?? ["\(name)=", ""]
-            // Without a key, a row is found by the values that the table has made of ours.
+            // Without a key, a row is found by its values, which must be cast as the table has rounded them.
             if key.isEmpty, let cast { parts = ["\(name)=CAST(", " AS \(cast))"] }
             format.comparisons[own.name] = SQLRowFormat.Comparison(isNull: "\(name) IS NULL", parts: parts)
             let cutsTimes: Bool = session.isMySQL && cast?.hasPrefix("datetime") == true && cast != "datetime(6)"
@@ -56,6 +57,7 @@ struct SinkTable: Sendable {
         }
     }
 
+    /// Lists the columns and rights that the sink needs and lacks, each with its remedy.
     func missing(_ session: any DatabaseSession) throws(ConnectorError) -> [String] {
         let problems: [String] = sink.columns.filter { own in
             exists

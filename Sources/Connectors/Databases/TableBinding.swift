@@ -6,7 +6,11 @@ internal import Reading
 ///
 /// Names are not enough for this, because columns in the database are renamed, dropped, replaced and given other types
 /// while the source runs. The binding therefore remembers the id of the database column that feeds each of our columns,
-/// and which columns have changed. It is stored with the source's positions.
+/// and which columns have changed. From that it derives the schema changes, warnings and obstacles that the user sees.
+/// It is stored in Dataprism's log with the source's progress.
+///
+/// A change is *accepted* by a *release*, a deployed change of the pipeline's SQL. While a release is under way, our
+/// table also has the columns of its other version. The columns that queries see are said to *serve*.
 struct TableBinding: Sendable, Equatable, Codable {
     /// The database's table, as it was last described.
     private(set) var table: RemoteTable
@@ -61,7 +65,8 @@ struct TableBinding: Sendable, Equatable, Codable {
         let place: Int
         let remote: RemoteColumn
         let isKey: Bool
-        /// Whether the JSON value null stays apart from NULL. Nodes of earlier releases cannot read that.
+        /// Whether the JSON value null stays apart from NULL. Nodes with earlier versions of Dataprism cannot read
+        /// that.
         var keepsJSONNull: Bool = true
         /// Whether a zero date of MySQL becomes NULL. Otherwise its row is refused, unless our column is of type text.
         var nullsZeroDates: Bool = true
@@ -104,7 +109,8 @@ struct TableBinding: Sendable, Equatable, Codable {
         }
     }
 
-    /// Takes a newer description of either table.
+    /// Updates the mapping for a newer description of the database's table, or a newer schema of ours. Returns how the
+    /// rows may have changed without a trace in the database's log.
     ///
     /// - Parameter isSame: false for the same table on another server, where only names mean something.
     mutating func follow(
@@ -142,7 +148,8 @@ struct TableBinding: Sendable, Equatable, Codable {
                 names?[own.name] = name
                 known = new[name]
             }
-            // The column that had taken its name has gone. That does not bring the abandoned one back.
+            // Another column had replaced this one under its name, and has gone too. That does not bring the replaced
+            // column back.
             if key == own.name, marked.replaced.contains(key), new[key] == nil {
                 known = nil
                 names?[key] = ""
@@ -248,7 +255,8 @@ struct TableBinding: Sendable, Equatable, Codable {
             guard let place: Int = schema.columns.firstIndex(where: { $0.name == change.column.name }) else { continue }
             let own: ColumnSchema = schema.columns[place]
             if change.kind == .retyped, own.holdsValues(of: change.column) { continue }
-            // A column that rounds no values is right until it refuses one.
+            // A narrow column that cannot round values stays correct until it refuses a value, so it is not frozen
+            // before that.
             if change.kind == .widened, KeyLimit(own) != nil, change.column.type != .numeric, overflows == nil {
                 continue
             }
@@ -267,8 +275,8 @@ struct TableBinding: Sendable, Equatable, Codable {
             && !schema.primaryKey.isEmpty
     }
 
-    /// Whether each of our columns is as the database's would be declared today. Then no other column would take a row
-    /// that is refused.
+    /// Whether each of our columns has the type that the database's column would get today. If so, altering our columns
+    /// would not help a row that is refused.
     func mirrorsColumns(in schema: TableSchema) -> Bool {
         fields(of: schema).allSatisfy { field in
             let fitting: ColumnSchema = field.remote.schema(isKey: field.isKey, readInto: field.own)

@@ -3,17 +3,22 @@ internal import Dataflow
 internal import Log
 internal import Synchronization
 
-/// Copies the existing rows of one database table in chunks (ranges of keys), while the change stream goes on.
+/// Copies the existing rows of one database table in chunks (ranges of keys), while change data capture goes on reading
+/// the table's change stream. The difficulty is that a chunk's older version of a row must not overwrite a newer
+/// version from the stream.
 ///
-/// A chunk is appended once the stream has passed the chunk's snapshot, together with the changes that the snapshot has
-/// not seen. So each appended row is the database's row at the stream's position. Snapshots are taken in the order of
-/// the chunks, so each snapshot sees all that the previous snapshot has seen.
+/// So each chunk is read in a database snapshot, and is appended once the stream has passed that snapshot, followed by
+/// the changes that the snapshot has not seen. Each appended row is then the database's row at the stream's position.
+/// Snapshots are taken in the order of the chunks, so each sees all that the previous snapshot has seen.
+///
+/// ``Capture`` drives the copy. A chunk may be *lent* to another node, which then reads and appends its rows (see
+/// ``ChunkLease``).
 final class TableCopy {
     private let fed: FedTable
     private let binding: TableBinding
     /// The columns by which the table is cut. Without any, it is one chunk.
     let order: [RemoteColumn]
-    /// Takes the chunks if the table is in use. nil if they go straight into the log.
+    /// Collects the chunks if queries already use the table. nil if the chunks go straight into the log.
     let second: SecondCopy?
     private let isMySQL: Bool
     private let bytesMax: Int
@@ -64,6 +69,8 @@ final class TableCopy {
         return cut.end != nil
     }
 
+    /// Keeps a committed transaction's records, so that they can be appended again after a chunk that has not seen
+    /// them.
     func remember(_ records: RecordSet, id: UInt32, end: UInt64) {
         guard second?.hasAllChunks != true, chunks.first?.progress.cut?.snapshot.sees(id, end) != true else { return }
         recent.append((id, end, records))
@@ -160,6 +167,7 @@ final class TableCopy {
         }
     }
 
+    /// Abandons all chunks that are being read. They are read again later.
     private func giveUp() {
         hasLeftDeletions = mayRevive
         for chunk in chunks {

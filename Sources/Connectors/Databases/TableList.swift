@@ -2,9 +2,12 @@ internal import Actors
 internal import Dataflow
 internal import Reading
 
-/// Watches the list of a database's tables, so that new tables can get sources automatically (see ``TableFamily``). It
-/// stores a digest of the list, and the tables that have had a source, as positions in the log, where the driver reads
-/// them.
+/// Watches the list of a database's tables, so that new tables can get sources automatically (see ``TableFamily``).
+/// ``CatalogueWatch`` calls it while changes are captured.
+///
+/// The source cannot create other sources itself. So it stores a digest of the list, and the tables that have had a
+/// source, as named values (*positions*) in the log. The *driver*, the node that leads the cluster's work, reads them
+/// there.
 struct TableList {
     private var stored: [String: [UInt8]]
     private var last: [UInt8]?

@@ -1,10 +1,12 @@
 internal import Actors
 internal import Dataflow
 
-/// Writes rows of one batch to a sink's table, within a transaction that the caller has begun.
+/// Writes one batch of a sink's changes to a PostgreSQL or MySQL table, within a transaction that ``DatabaseSink`` has
+/// begun.
 ///
 /// The initializer sorts the rows into removed and added rows. ``run()`` then sends the statements, the deletions
-/// first.
+/// first. Added rows are upserted where an index allows that, and are otherwise deleted and inserted again. Much of the
+/// code keeps the table's unique and foreign keys from refusing a state that exists only halfway through the batch.
 struct TableWrite {
     private let target: SinkTable
     private let session: any DatabaseSession
@@ -161,7 +163,8 @@ struct TableWrite {
         let overriding: String = session.isMySQL ? "" : " OVERRIDING SYSTEM VALUE"
         let head: String =
             "INSERT INTO \(name) (\((names + (others?.names ?? [])).joined(separator: ", ")))\(overriding) "
-        // One statement must not meet a row twice, as it could where the table takes different keys for the same.
+        // Many rows go through a temporary table. That is ruled out where the table treats different keys as equal,
+        // because one statement must not change a row twice.
         if rows.count >= Self.bulkRowsMin, others?.names.isEmpty != false, target.traits.allowsTemporaryTables,
             target.looseKey.isEmpty, let session = session as? PostgresSession
         {

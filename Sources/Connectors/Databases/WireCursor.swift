@@ -1,7 +1,7 @@
 internal import Dataflow
 
-/// Reads the fields of a message from a database server. A read beyond the message's end does not throw: it returns
-/// zero or no bytes, and the caller checks ``isBroken`` afterwards.
+/// Reads the fields of a binary message from a database server, such as an event of a change stream. A read beyond the
+/// message's end does not throw: it returns zero or no bytes, and the caller checks ``isBroken`` afterwards.
 struct WireCursor {
     private struct Truncated: CursorError {
         static func cut(wanted: Int, remaining: Int) -> Truncated { Truncated() }

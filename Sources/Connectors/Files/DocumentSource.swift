@@ -15,7 +15,7 @@ struct DocumentSource: SplitSource {
     private let settleTime: Duration
 
     private static let split: String = "documents"
-    /// Up to so many bytes are one append, so that no query sees a part of them.
+    /// Files of up to this size go into the log in one append, so that no query sees only a part of them.
     private static let appendBytes: Int = 16 << 20
     private static let poll: Duration = .milliseconds(100)
 
@@ -81,7 +81,8 @@ struct DocumentSource: SplitSource {
             "\"\(file.path)\" is empty, so the rows stay. For no rows, write only a header or []", isFinal: true)
     }
 
-    /// Returns false if the files have changed meanwhile.
+    /// Appends the files' records, and removes the rows that they no longer have. Returns false if the files have
+    /// changed meanwhile.
     private func read(_ found: [FoundFile], _ task: SourceTask) async throws(ConnectorError) -> Bool {
         // A disk that is not mounted, or an export that has failed, must not empty the table.
         if let obstacle: String = found.isEmpty

@@ -47,7 +47,8 @@ struct FileClassifier {
         self.secrets = Set(secrets.compactMap(Identity.init))
     }
 
-    /// The nearest folder above the file decides. So `--files` can open a folder within the data directory.
+    /// Returns the verdict on a file or folder. The nearest folder above it decides, so the node's option `--files` can
+    /// allow a folder within the data directory.
     ///
     /// - Parameter path: absolute, and without links.
     mutating func verdict(on path: String, isFolder: Bool) -> Verdict {

@@ -4,8 +4,10 @@ internal import Reading
 
 /// The connector for files on a node's machine. It declares and checks the options, and makes the sources and sinks.
 ///
-/// A source copies the files' records into the log (``FileSource``), reads them in place (``FileTopic``), or follows
-/// files that are replaced as a whole (``DocumentSource``). A sink writes each batch to a file (``FileSink``).
+/// A source copies the files' records into the log (``FileSource``), reads them in place as a *virtual topic*
+/// (``FileTopic``), or follows files that are replaced as a whole (``DocumentSource``). A sink writes each batch to a
+/// file (``FileSink``). The connector also says whether a statement may use a path, and names the file that a record
+/// came from, for messages to the user.
 struct FileConnector: TopicOpener, FileGuard {
     let folders: FileFolders
     private let thread: FileThread
@@ -31,7 +33,7 @@ struct FileConnector: TopicOpener, FileGuard {
                 "How long followed documents must stay the same before they are read.",
                 standard: "1 second"
             ).inPlace,
-            // Tables with the first reading rules have this option, too.
+            // The formats have this option too. It is declared here for the tables of Dataprism's earliest versions.
             ConnectorOption("header", .boolean, "CSV: whether the first line holds column names."),
             .tasks(),
         ],
@@ -39,7 +41,8 @@ struct FileConnector: TopicOpener, FileGuard {
 
     @Sendable private static func check(_ table: TableSchema) throws(OptionProblem) {
         try DocumentSource.check(table)
-        // The tables of earlier releases must still compile. Their status names the files that they leave out.
+        // Tables that earlier versions of Dataprism created must still compile. Their status names the files that they
+        // leave out.
         guard table.isExternal, table.followsFiles, table.rules.refusesUnsafeDefinitions,
             let path = table.options["path"], FilePattern.isPattern(path)
         else { return }

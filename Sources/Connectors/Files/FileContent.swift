@@ -2,8 +2,9 @@ package import Actors
 package import Dataflow
 package import Reading
 
-/// A whole file as a table's reader gets it: decompressed, in UTF-8, and unpacked to JSON lines if its format is
-/// packed.
+/// Reads a whole file as a table would get it: decompressed, converted to UTF-8, and, for a binary format such as Avro
+/// or Parquet, unpacked to JSON lines. The command that pushes a local file to a node uses it. It wraps a
+/// ``FileStream``, and throws if the file's end is missing.
 package struct FileContent {
     private let stream: FileStream
 

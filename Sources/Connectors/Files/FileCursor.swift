@@ -74,10 +74,11 @@ package struct FileFingerprint: Hashable, Sendable, Codable {
     }
 }
 
-/// Reads the records of one file in order, according to its layout.
+/// Reads the records of one file in order, according to its *layout*, such as the delimiter and the header lines that
+/// were detected.
 ///
-/// Empty lines and lines above the data are not records. In a followed file, a last line is read only once it has a
-/// line end. In other files, it is a record without one. Use a cursor from one thread only.
+/// Empty lines and lines above the data are not records. In a *followed* file, which may still grow, a last line is
+/// read only once it has a line end. In other files, it is a record without one. Use a cursor from one thread only.
 final class FileCursor {
     private let stream: FileStream
     private let reader: any RecordReader

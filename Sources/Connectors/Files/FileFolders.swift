@@ -1,8 +1,9 @@
 package import Actors
 import Glibc
 
-/// The folders whose files sources may read. Sources open all their files through this type, which refuses a file
-/// outside these folders, a file of the node itself, and the file of a secret.
+/// The folders whose files sources may read. Without this limit, anybody who may run SQL could read any file on the
+/// node's machine. Sources open all their files through this type, which refuses a file outside these folders, a file
+/// of the node itself, and the file of a secret.
 package struct FileFolders: Sendable, Equatable {
     /// The real paths without links, as the kernel gives them. nil allows all folders.
     private let folders: [String]?

@@ -3,12 +3,13 @@ internal import Dataflow
 internal import Log
 internal import Reading
 
-/// Lets a virtual topic read growing files in place, without copying them into the log. Each file is a partition, and a
-/// record's number in its file is its offset.
+/// Lets a table with `storage = 'virtual'` read growing files in place, without copying them into the log. To the rest
+/// of Dataprism the files look like a topic: each file is a partition, and a record's number in its file is its offset.
 ///
-/// The index runs ahead of the readers and counts records, so that an epoch's end is known before the epoch is read.
-/// Every few megabytes it keeps a mark from which readers can start. After a restart, everything that was read before
-/// is compared with its recorded mark. Use an index from one thread only.
+/// The pipeline advances in steps (*epochs*), and the last offset of a step must be known before the step is read. So
+/// the index runs ahead of the readers and counts records. Every few megabytes it keeps a *mark* (a byte offset, a
+/// record count and a hash) from which readers can start. After a restart, everything that was read before is compared
+/// with its recorded mark. ``FileThread`` owns the indexes. Use an index from one thread only.
 final class FileIndex {
     private let opening: TopicOpening
     private let files: TableFiles
@@ -59,8 +60,8 @@ final class FileIndex {
         }
     }
 
-    /// The hash follows the table's reading rules, because nodes that lack these rules also lack XXH3: see
-    /// docs/decisions/0079-hashes-of-files.md.
+    /// The kind of hash. It follows the table's *reading rules*, the versioned behaviour that a table keeps from its
+    /// creation, because nodes that lack the newer rules also lack XXH3: see docs/decisions/0079-hashes-of-files.md.
     private var hashing: FileFingerprint.Hashing { files.schema.rules.hashesFilesWithXXH3 ? .xxh3 : .folded }
 
     private func cursor(

@@ -1,8 +1,8 @@
 internal import Actors
 package import Dataflow
 
-/// The parsed options of a table with the connector `file`. The value is hashable so that tables which share a virtual
-/// topic can be checked for reading the files in the same way.
+/// The parsed options of a table with the connector `file`. Several tables may read the same files in place through one
+/// shared topic, but only if they read them in the same way. The value is hashable so that this can be checked.
 package struct FileOptions: Hashable, Sendable {
     package var path: String
     package var isFollowed: Bool

@@ -4,11 +4,15 @@ internal import FoundationEssentials
 internal import Log
 internal import Reading
 
-/// How far a file source has read one of its files, and the hashes by which it recognises the file after a rename or a
-/// rotation. The positions of all files are stored in the log together with the records that they cover.
+/// How far a file source has read one of its files, so that it can continue after a restart. The positions of all files
+/// are stored in the log together with the records that they cover.
+///
+/// A *followed* file is read as it grows, and may be renamed, rotated or edited meanwhile. So a position also has
+/// hashes by which the source recognises the file's contents (its *text*) under any path.
 struct FilePosition: Codable, Sendable, Equatable {
     var path: String
     var partition: Int
+    /// How many bytes and records were read, and their hash.
     var mark = FileFingerprint()
     /// The mark's hash after the first record. nil if it was not kept.
     var first: UInt64?
@@ -40,8 +44,9 @@ struct FilePosition: Codable, Sendable, Equatable {
         self.partition = partition
     }
 
-    /// Identifies the file as the origin of its records. A followed file is identified by its inode and first record,
-    /// because its path gets other texts over time and its index in the list changes.
+    /// Identifies the file as the *origin* of its records, the sequence within which their lateness is judged. A
+    /// followed file is identified by its inode and first record, because its path gets other contents over time and
+    /// its index in the list changes.
     func origin(at place: Int, isFollowed: Bool) -> Origin {
         isFollowed ? Origin(name: "\(inode) \(first ?? 0)") : Origin(id: UInt64(place + 1))
     }
@@ -59,8 +64,8 @@ struct FilePosition: Codable, Sendable, Equatable {
 
     static func partition(ofFirst hash: UInt64, among count: Int) -> Int { Origin(id: hash).partition(among: count) }
 
-    /// Tables with the first reading rules keep the lines `partition bytes records hash path`, which older builds can
-    /// read.
+    /// Encodes the positions for the log, as JSON. Tables of Dataprism's earliest versions keep the lines `partition
+    /// bytes records hash path` instead, which older builds can read.
     static func encode(_ positions: [FilePosition], rules: ReadingRules) throws(ConnectorError) -> [UInt8] {
         if !rules.storesPositionsAsJSON {
             let lines = positions.filter { !$0.isPast }.map {
@@ -96,8 +101,8 @@ struct FilePosition: Codable, Sendable, Equatable {
     }
 }
 
-/// Hashes of the first and the last few records that were read. They show whether a new text is an old one with
-/// changes.
+/// Hashes of the first and the last few records that were read from a file. When the file's contents are replaced, they
+/// show whether the new contents are an edit of the old.
 struct RecordSamples: Codable, Sendable, Equatable {
     private var first: [UInt64] = []
     private var last: [UInt64] = []
@@ -119,6 +124,7 @@ struct RecordSamples: Codable, Sendable, Equatable {
         last = (last + Self.hashes(of: records, numbers.suffix(Self.count))).suffix(Self.count)
     }
 
+    /// Whether these samples end with the same records as `other`, but begin with different ones.
     func isEnd(of other: RecordSamples) -> Bool {
         last.count == Self.count && last == other.last && first != other.first
     }

@@ -4,11 +4,16 @@ internal import Glibc
 package import Log
 internal import Reading
 
-/// Tracks the files that a source reads, so that each record is read once, even if files grow, are renamed, are copied
-/// and truncated, or are compressed.
+/// Tracks the files that a source reads, so that each record is read once, even if log rotation renames the files,
+/// copies and truncates them, or compresses them. ``FileSource`` calls ``next()`` in a loop, and appends the records
+/// and positions that it returns.
 ///
-/// A file is identified by its inode. If a new file begins with everything that was read of a missing file, the new
-/// file is a copy, and reading continues there. Use a set from one thread only.
+/// Files are either listed and read once, or *followed*: watched for new data and new files. A file is identified by
+/// its inode, and its contents are called its *text*. If a new file begins with everything that was read of a missing
+/// file, the new file is a copy, and reading continues there. A file's *place* is its index in `positions`.
+///
+/// The set also makes the *marks* that tell the table which file (*origin*) records come from and when a file has
+/// ended, so that lateness is judged for each file separately. Use a set from one thread only.
 package final class FileSet {
     private let files: TableFiles
     private let options: FileOptions
@@ -99,6 +104,7 @@ package final class FileSet {
         package var notes: [String] = []
     }
 
+    /// Looks for new and changed files, and reads the next records of each file.
     package func next() throws(ConnectorError) -> Step {
         var step = Step()
         if options.isFollowed { try findFiles() } else { try listOnce() }
@@ -237,7 +243,7 @@ package final class FileSet {
             let found: [FoundFile] = try list()
             if found.isEmpty { throw ConnectorError("no file matches \"\(options.path)\"", isMissing: true) }
             let paths: Set<String> = Set(found.map(\.path))
-            // Earlier releases did not keep the pattern.
+            // Earlier versions of Dataprism did not store the pattern.
             let isSame: Bool = positions.contains { $0.pattern == nil && paths.contains($0.path) }
             for place in positions.indices { positions[place].pattern = isSame ? pattern : 0 }
             let former: [Substring: [Int]] = Dictionary(grouping: positions.indices) {
@@ -329,14 +335,15 @@ package final class FileSet {
             } else if cursors[place] == nil, try !findRenamed(place) {
                 forget(place)
             }
-            // It was read once more since it went, and had nothing new.
+            // A deleted file that was read once more since it went, and had nothing new, may be closed.
             if since < now, cursors[place]?.isAtEnd == true, cursors[place]?.isDeleted == true { deleted.append(place) }
         }
         for place in deleted.dropLast(Self.deletedMax) { forget(place) }
     }
 
-    /// A file that was not open may have been saved anew, and a later copy may have got its former inode. That looks
-    /// like a rename, but the text is still at its path, and is older than the copy.
+    /// Returns the file that really has a position's text, if the inode misleads. A file that was not open may have
+    /// been saved anew, and a later copy may have got its former inode. That looks like a rename, but the text is still
+    /// at its path, and is older than the copy.
     private func original(of place: Int) -> FoundFile? {
         guard cursors[place] == nil, let copy: FoundFile = listing[positions[place].id],
             copy.path != positions[place].path,
@@ -396,6 +403,7 @@ package final class FileSet {
         silentSince[place] = nil
     }
 
+    /// Drops the oldest positions of missing files once there are too many, and those of which nothing was read.
     private func forgetPast() {
         // Without its original, a copy would look new. So would the files of a former `path` that comes back.
         let copied: Set<UInt64?> = Set(doubts.values.map(\.first))
@@ -457,6 +465,8 @@ package final class FileSet {
         }
     }
 
+    /// Examines a newly found file. It continues a missing file if it is a copy of that, waits or is left out if it may
+    /// be a copy of another known file, and otherwise gets a new position.
     private func add(_ file: FoundFile) throws(ConnectorError) {
         let known: SuspectedCopy? = doubts[file.path].flatMap {
             $0.file == file && $0.gone == originals(of: file, first: $0.first).map(isGone) ? $0 : nil

@@ -4,12 +4,13 @@ internal import Dataflow
 internal import Glibc
 internal import Reading
 
-/// Writes each batch of a sink to a file of its own, exactly once.
+/// Writes each batch of a sink's changes to a file of its own, exactly once.
 ///
-/// A batch is first written to a hidden file and synced. Then the log records it, and the file gets its name. So for
-/// each recorded file, either the hidden or the finished one exists, unless somebody has taken the finished one away. A
-/// file's name has the number of its last epoch: `<sink>-000000000042.ndjson`. With several tasks, each writes a file
-/// of its own, whose name ends with the task's number: `<sink>-000000000042-1.ndjson`.
+/// A batch is first written to a hidden file and synced. Then Dataprism's log records the batch, and the file gets its
+/// name. So for each recorded batch, either the hidden or the finished file exists, unless somebody has taken the
+/// finished file away. A file's name has the number of the last *epoch* (step of the pipeline) that it covers:
+/// `<sink>-000000000042.ndjson`. If the sink runs as several parallel tasks, each writes a file of its own, whose name
+/// ends with the task's number: `<sink>-000000000042-1.ndjson`.
 actor FileSink: SinkTarget {
     private let sink: SinkDefinition
     private let folder: String
@@ -115,7 +116,7 @@ actor FileSink: SinkTarget {
         try syncFolder()
     }
 
-    /// A folder that was unmounted or replaced lacks the mark.
+    /// Throws if the folder lacks the sink's marker file, as it does when it was unmounted or replaced.
     private func checkFolder() throws(ConnectorError) {
         guard access(markPath, F_OK) != 0 else { return }
         throw ConnectorError(

@@ -2,8 +2,9 @@ internal import Actors
 internal import Dataflow
 internal import Log
 
-/// Copies the records of files into a stored topic. The source reads the files once, or keeps following them for new
-/// data and new files. A ``FileSet`` tracks what has been read.
+/// The source that copies the records of files into Dataprism's log. It reads the files once, or keeps *following* them
+/// for new data and new files. A ``FileSet`` finds and reads the files. This type groups their records into large
+/// appends, each together with the *position* that says how far the files were read.
 struct FileSource: DividedSource {
     private let options: FileOptions
     private let files: TableFiles
@@ -16,7 +17,7 @@ struct FileSource: DividedSource {
     /// How often followed files are checked.
     private static let poll: Duration = .milliseconds(100)
 
-    /// The identity of a position that was appended together with the marks that end all partitions.
+    /// The label (*identity*) of a position that was appended together with the marks that end all partitions.
     private static let endedIdentity: [UInt8] = Array("ended".utf8)
 
     init(_ files: TableFiles, _ options: FileOptions) { (self.files, self.options) = (files, options) }
@@ -27,6 +28,7 @@ struct FileSource: DividedSource {
         return WholePosition(try FileSet(files, options, partitionCount: partitionCount, recorded: nil).listed())
     }
 
+    /// Merges the positions of the tasks that have read the files in parallel into one position.
     func joined(_ positions: [WholePosition?], partitionCount: Int) throws(ConnectorError) -> WholePosition {
         var all: [FilePosition] = []
         for (index, position) in positions.enumerated() {

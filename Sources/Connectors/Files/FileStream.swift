@@ -178,7 +178,7 @@ final class FileStream {
         var status = stat()
         guard fstat(descriptor, &status) == 0 else { throw failure("look at") }
         guard Int64(status.st_size) >= taken else {
-            // A reader of rotated files continues with the new text.
+            // This error is not final, because a source that follows rotated files continues with the new contents.
             throw ConnectorError(
                 "\"\(path)\" has been truncated to \(status.st_size) bytes, after \(taken) bytes were read")
         }
@@ -193,6 +193,7 @@ final class FileStream {
         }
     }
 
+    /// Remembers the first and the last bytes that were read, for ``isUnchanged()``.
     private func watch(_ bytes: UnsafeRawBufferPointer) {
         var rest = bytes[...]
         while head.bytes < Self.headBytes, !rest.isEmpty {
@@ -233,8 +234,8 @@ final class FileStream {
         return true
     }
 
-    /// Stops a virtual topic if the file at the path is not the one that was read. Its records must be readable again
-    /// and again.
+    /// Throws if the file at the path is not the one that was read. A table that reads a file in place needs this,
+    /// because it must get the same records each time that it reads them.
     func checkUnchanged() throws(ConnectorError) {
         func changed(_ how: String) -> ConnectorError {
             ConnectorError(

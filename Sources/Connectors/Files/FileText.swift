@@ -2,8 +2,9 @@ internal import Actors
 internal import Log
 internal import Reading
 
-/// Compares a file's content with what a source has read before. ``FileSet`` uses these tests to tell a rotated copy or
-/// an edited file, whose records would come twice, from a file with new records.
+/// Compares a file's contents (its *text*) with what a source has read before. ``FileSet`` uses these tests to tell a
+/// rotated copy or an edited file, whose records would come twice, from a file with new records. A *former* text is no
+/// longer on disk, and is known only by the sampled hashes in its ``FilePosition``.
 struct FileText {
     let path: String
     let files: TableFiles

@@ -4,8 +4,9 @@ internal import FoundationEssentials
 internal import Log
 internal import Reading
 
-/// A virtual topic over files: the table reads the files in place, and the log stores no copy of their records. The
-/// files must only grow, so that a replay gets the same records. Each file is a partition.
+/// Lets a table with `storage = 'virtual'` read files in place, so that Dataprism's log stores no copy of their
+/// records. To the rest of Dataprism the files look like a topic of the log, with one partition for each file. The
+/// files must only grow, so that computing a view again gets the same records.
 struct FileTopic: ExternalTopic {
     let files: TableFiles
     let options: FileOptions
@@ -48,8 +49,8 @@ struct FileTopic: ExternalTopic {
 
 /// Counts the records of a topic's files. After a restart, each file must begin with what was read before.
 ///
-/// The *memo*, which is the watcher's stored state, has a line `bytes records hash layout` for every file. Tables with
-/// the first reading rules have no layout.
+/// The *memo*, which is the watcher's stored state, has a line `bytes records hash layout` for every file. Tables of
+/// Dataprism's earliest versions have no layout there.
 private actor FileWatcher: TopicWatcher {
     private let topic: FileTopic
     private let name: String
@@ -110,7 +111,8 @@ private actor FileWatcher: TopicWatcher {
         return look
     }
 
-    /// Only tables of releases before 0.7.0 can follow a pattern in place.
+    /// Returns a note if a new file matches the pattern, because such a file is not read. Only tables from before
+    /// Dataprism 0.7.0 can follow a pattern in place.
     private func noteOnLaterFile() async -> String? {
         guard topic.options.isFollowed, FilePattern.isPattern(topic.options.path) else { return nil }
         if let laterFile, .now - laterFile.checked < .seconds(10) { return laterFile.note }

@@ -3,8 +3,9 @@ internal import Dataflow
 internal import Log
 internal import Reading
 
-/// Tests the column types that ``FileSniffer`` has guessed from a file's beginning. It reads the file with these types,
-/// and widens them until no value is refused or changed.
+/// Tests the column types that ``FileSniffer`` has guessed from a file's beginning. A column that starts with small
+/// numbers may have a fraction, or the code `008`, further down. So the trial reads on in the file with the guessed
+/// types, and widens them until no value is refused or changed.
 struct FileTrial {
     let path: String
     let folders: FileFolders
@@ -30,6 +31,7 @@ struct FileTrial {
         }
     }
 
+    /// Widens the description's types until the file fits, and adds notes on the records that will still be refused.
     func settle(_ description: inout InputDescription) throws(ConnectorError) {
         while true {
             var outcome = try read(description)

@@ -1,14 +1,17 @@
 internal import Log
 
-/// Hashes of records at even distances in a followed file. When the file gets a new text, they show whether it has most
-/// of the old text's records, however many lines were added, deleted or moved. So a source can tell an edit from a
-/// rotation.
+/// Helps a source that follows a growing file to tell an edit from a log rotation. In both cases the file's contents
+/// are replaced. After a rotation the new contents must be read from the start, but after an edit that would append the
+/// old records twice.
+///
+/// The samples are hashes of records at even distances in the old contents. They show whether the new contents have
+/// most of the old records, however many lines were added, deleted or moved. ``FileText`` runs these comparisons.
 struct SpreadSamples: Codable, Sendable, Equatable {
     private var hashes: [UInt32] = []
     /// The distance between two samples, in records.
     private var step: Int = 1
 
-    /// A source stores the samples of all its files with each append. So they share about this many.
+    /// About how many samples all files of a source may have together, because they are all stored with each append.
     private static let budget: Int = 512
     private static let countMin: Int = 32
 
@@ -26,7 +29,7 @@ struct SpreadSamples: Codable, Sendable, Equatable {
         }
     }
 
-    /// Leaves as many samples as are needed to recognise a copy.
+    /// Drops most samples of a file that is gone. The rest suffices to recognise a rotated copy of that file.
     mutating func thinForCopies() { thin(to: Self.countMin) }
 
     private mutating func thin(to countMax: Int) {
@@ -36,7 +39,8 @@ struct SpreadSamples: Codable, Sendable, Equatable {
         }
     }
 
-    /// Whether these records have the samples that belong in their places.
+    /// Whether each of these records that has a sample matches it. `start` is the number of the first record in its
+    /// file.
     func fit(_ records: RecordSet, from start: Int) -> Bool {
         var fits: Bool = true
         Self.walk(records) { number, record in
@@ -46,10 +50,11 @@ struct SpreadSamples: Codable, Sendable, Equatable {
         return fits
     }
 
-    /// Looks for the samples in a new text, in any order.
+    /// Looks for the samples in a file's new contents, in any order.
     struct Search {
         private let samples: SpreadSamples
-        /// The samples that were not found yet. Lines that repeat are left out: another text may have them by chance.
+        /// The samples that were not found yet. Lines that repeat are left out, because other contents may have them by
+        /// chance.
         private var missing: Set<UInt32>
         private var foundCount: Int = 0
         private var recordCount: Int = 0
@@ -60,11 +65,11 @@ struct SpreadSamples: Codable, Sendable, Equatable {
             missing = Set(counts.filter { $0.value == 1 }.keys)
         }
 
-        /// Whether the new text has more than half of the samples, and at least two.
+        /// Whether the new contents have more than half of the samples, and at least two.
         var hasMost: Bool { foundCount > max(1, samples.hashes.count / 2) }
 
-        /// Whether more than half of the new text's records seem to be old ones, as after a filter. It takes three
-        /// samples.
+        /// Whether more than half of the new records seem to be old ones, as after `grep`. At least three samples must
+        /// have been found.
         var isMostlyOld: Bool { foundCount >= 3 && 2 * foundCount * samples.step > recordCount }
 
         mutating func look(in records: RecordSet) {

@@ -15,7 +15,8 @@ package struct TableFiles: Sendable {
         (self.schema, self.format, self.folders) = (schema, format, folders)
     }
 
-    /// With the first reading rules, files are UTF-8, whatever byte order mark they have.
+    /// How a file's bytes are decoded. Tables of Dataprism's earliest versions read all files as UTF-8, whatever byte
+    /// order mark they have.
     var reading: FileStream.Reading {
         if let packed = format as? any PackedFormat { return .packed(packed, schema) }
         return schema.rules.isLenient && format.description.isText
@@ -61,13 +62,15 @@ package struct TableFiles: Sendable {
         }
     }
 
-    /// The layout of all files of a table with the first reading rules. nil for other tables.
+    /// The fixed layout with which a table of Dataprism's earliest versions reads all files. nil for other tables,
+    /// which detect each file's layout.
     var firstLayout: InputLayout? {
         guard !schema.rules.isLenient else { return nil }
         return schema.logForm.firstLayout(hasHeader: ReadingOptions(schema.options).header ?? false)
     }
 
-    /// How a file's records are read. nil if the file has no complete line yet but may get one.
+    /// Detects a file's layout, such as its delimiter and header. nil if the file has no complete line yet but may get
+    /// one.
     func layout(of path: String, isFollowed: Bool) throws(ConnectorError) -> InputLayout? {
         if let firstLayout { return firstLayout }
         let (text, isWhole) = try FileSniffer.beginning(of: path, in: folders, reading)

@@ -2,11 +2,12 @@ internal import Actors
 internal import Dataflow
 internal import Log
 
-/// Appends a generator's events of one kind to a stored topic, as JSON records. It keeps to the rate, or is as fast as
-/// the log.
+/// The source for a table with the connector `generator` and `storage = 'stored'`. It makes the Nexmark benchmark's
+/// events of one kind (people, auctions or bids), and appends them to the log as JSON records. It keeps to the
+/// configured rate, or else is as fast as the log.
 ///
-/// Each partition of the topic holds the events of the same partition of the generator. The position counts the events
-/// of each partition that were examined, whatever their kind.
+/// Each partition of the topic holds the events of the same partition of the generator. The stored position counts the
+/// events of each partition that were examined, whatever their kind.
 struct GeneratorSource: ConnectorSource {
     private let topic: GeneratorTopic
     private let entity: GeneratorTopic.Entity

@@ -1,8 +1,9 @@
 internal import Actors
 internal import Dataflow
 
-/// The virtual topic of the Nexmark generator. Its events are computed from their offsets whenever they are read, so
-/// the log stores nothing. The tables of one topic differ only in the kind of events that they get.
+/// Supplies the events of the Nexmark benchmark to tables with the connector `generator`. It is a *virtual topic*: it
+/// looks like a topic of the log, but each event is computed from its offset whenever it is read, so nothing is stored.
+/// The tables of one topic differ only in the kind of events that they get: people, auctions or bids.
 struct GeneratorTopic: ComputedTopic, Hashable {
     var configuration: NexmarkConfiguration
     /// Events per second. 0 means as fast as possible.

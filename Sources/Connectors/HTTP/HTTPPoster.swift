@@ -5,8 +5,9 @@ internal import NIOCore
 internal import NIOHTTP1
 internal import NIOSSL
 
-/// The real ``Poster``, which posts the requests of HTTP sinks, but only to hosts that the node's ``PostTargets``
-/// allow. This file also resolves host names, and caches the HTTP clients that are pinned to one address.
+/// Posts the requests of HTTP sinks over the network, but only to hosts that the node's ``PostTargets`` allow. This
+/// file also resolves host names, and caches HTTP clients that are pinned to one address, so that DNS cannot change the
+/// address after it was checked.
 package struct HTTPPoster: Poster {
     private let targets: PostTargets
 

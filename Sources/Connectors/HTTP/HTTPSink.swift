@@ -3,8 +3,8 @@ internal import Dataflow
 internal import Log
 internal import Reading
 
-/// Posts each batch of a sink to a server, at least once. Requests have about the configured number of rows, and are
-/// sent one after the other.
+/// The sink that posts a table's or view's changes to a server, at least once. Each batch of changes is cut into
+/// *slices* with about the configured number of rows. Each slice is one request, and they are sent one after the other.
 ///
 /// A request is repeated until the answer is 2xx. Repeated requests, even after a crash, have the same rows and the
 /// same `Idempotency-Key`, so that the server can recognise them. No other rows ever get that key.
@@ -46,8 +46,8 @@ actor HTTPSink: SinkTarget {
     /// idempotency keys. The number is stored because with other workers the same batch may count its rows otherwise.
     /// The random text keeps every other log, even a copy of this log, from making the same keys.
     ///
-    /// A batch that an early release has recorded may have a note with only the number, with or without a plus before
-    /// it. Such a batch is repeated with the keys that it had then.
+    /// A batch that an early version of Dataprism has recorded may have a note with only the number, with or without a
+    /// plus before it. Such a batch is repeated with the keys that it had then.
     func prepare(_ batch: SinkBatch) -> String? {
         if let note: String = batch.record.note { return note }
         let count: Int = SinkText.sliceCount(batch.rowCount, rowsMax: rowsMax)

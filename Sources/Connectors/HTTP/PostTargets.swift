@@ -14,7 +14,9 @@ package struct PostTargets: Sendable, Equatable {
 
     private init() { (named, allowsOwnMachine) = ([], true) }
 
-    /// - Parameter servesOthers: whether clients may be elsewhere.
+    /// Allows the hosts that the operator has named with `--post-to`.
+    ///
+    /// - Parameter servesOthers: whether clients on other machines can reach the node.
     package init(_ named: [String], servesOthers: Bool) throws(ConnectorError) {
         for name in named where name.contains("/") || name.isEmpty {
             throw ConnectorError("post-to: \"\(name)\" is not HOST or HOST:PORT, such as hooks.example.com")
@@ -38,7 +40,7 @@ package struct PostTargets: Sendable, Equatable {
 
     /// Returns why nothing may be posted to an address of 4 or 16 bytes, or nil if posting is allowed.
     package func refusal(of address: [UInt8]) -> String? {
-        // IPv4 in IPv6, as it is or for a translator.
+        // An IPv4 address that is embedded in IPv6 (mapped, or for NAT64) is judged as IPv4.
         let prefixes: [[UInt8]] = [
             [0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0xFF, 0xFF], [0, 0x64, 0xFF, 0x9B, 0, 0, 0, 0, 0, 0, 0, 0],
         ]

@@ -5,10 +5,11 @@ internal import NIOCore
 internal import NIOSSL
 internal import Synchronization
 
-/// Checks that a server's certificate is for the host that was asked for.
+/// Checks that a server's TLS certificate is for the host name that was asked for. This file also makes Dataprism's
+/// HTTP clients, so that each runs the check.
 ///
-/// NIOSSL also takes a certificate for the address that the name has led to. So whoever can change DNS would need only
-/// a certificate for an address of their own.
+/// NIOSSL's own check is too weak, because it also accepts a certificate for the IP address that the name has led to.
+/// An attacker who can change DNS would then need only a certificate for an address of their own.
 package enum ServerIdentity {
     package struct Mismatch: Error, CustomStringConvertible {
         let host: String

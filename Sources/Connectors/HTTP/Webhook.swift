@@ -4,8 +4,9 @@ internal import Cluster
 package import Dataflow
 internal import Foundation
 
-/// Verifies the signatures of the pushes to a table that has the option `webhook`. All signing schemes use HMAC with
-/// SHA-256.
+/// Lets services such as GitHub, Stripe or Slack push events to a table that has the option `webhook`. They cannot log
+/// in, and sign each request with a shared secret instead. This type declares the options, verifies the signatures, and
+/// finds the id by which a repeated delivery is recognised. All signing schemes use HMAC with SHA-256.
 package struct Webhook: Sendable, Equatable {
     enum Scheme: String, CaseIterable {
         case github, stripe, standard, shopify, slack, hmac
@@ -152,6 +153,7 @@ package struct Webhook: Sendable, Equatable {
         return Claim(prefix: prefix, signatures: texts.compactMap(Self.signature), id: id)
     }
 
+    /// Verifies the claimed signature against the body, and returns what the push says about itself.
     package func check(_ claim: Claim, body: [UInt8], keys: [[UInt8]]) throws(Refusal) -> Delivery {
         let message: [UInt8] = claim.prefix.isEmpty ? body : Array(claim.prefix.utf8) + body
         let fits: Bool = keys.contains { key in

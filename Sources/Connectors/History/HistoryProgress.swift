@@ -1,9 +1,11 @@
 internal import Actors
 internal import Dataflow
 
-/// Records how much of a source's history (older records from files) has been loaded into the log, so that the load can
-/// continue after a crash. It is appended together with the records that it covers. The *seam* is the event time at
-/// which the live input takes over from the files. This is a stored format.
+/// A source may first load a *history*, which is a set of files with older records, and then go on with its live input,
+/// such as a Kafka topic. The *seam* is the event time at which the live input takes over.
+///
+/// This type records how much of the history is in the log, so that ``HistorySource`` can continue the load after a
+/// crash. It is appended together with the records that it covers. This is a stored format.
 struct HistoryProgress: Codable, Sendable {
     /// The options with which the history was last read.
     var path: String

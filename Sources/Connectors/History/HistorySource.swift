@@ -3,12 +3,13 @@ internal import Dataflow
 internal import Log
 internal import Reading
 
-/// A source that first loads a *history* (files with older records) in the order of event times, and then runs the live
-/// source, such as a Kafka topic. The *seam* is the event time at which the live input takes over. A ``HistorySeam``
-/// drops the live records that the history has covered.
+/// Lets a table begin with more data than its live input still has: a Kafka topic may keep a week, while exported files
+/// have years. This source first loads these files (the *history*) in the order of event times, and then runs the live
+/// source. The *seam* is the event time at which the live input takes over. The source checks that no records are
+/// missing there, and a ``HistorySeam`` drops the live records that the history has covered.
 ///
-/// The first task loads the history while the other tasks wait. That happens once in the life of the table's topic: a
-/// reset moves only the live source. See docs/decisions/0134-history-and-finished-input.md.
+/// The source's first task loads the history while its other tasks wait. That happens once in the life of the table's
+/// topic: a reset moves only the live source. See docs/decisions/0134-history-and-finished-input.md.
 struct HistorySource: DividedSource {
     let live: any DividedSource
     let files: HistoryFiles
@@ -103,10 +104,11 @@ struct HistorySource: DividedSource {
         return batch
     }
 
-    /// Reads all files. Returns the records before the seam, and their number.
+    /// Reads all files. Returns the records before the seam in a sorter, their number, and counts of the records near
+    /// the seam, which the live input should have too.
     ///
-    /// The counts are those of the first day that is left out. If nothing is, they are those of the files' last
-    /// moments, which may be incomplete because events come late.
+    /// If the files go beyond the seam, the counts cover the first day that is left out. Otherwise they cover the
+    /// files' last moments, which may be incomplete because events come late.
     private func sortFiles(noting progress: inout HistoryProgress, _ task: SourceTask) async throws(ConnectorError)
         -> (RecordSorter, count: Int, nearSeam: SeamCounts)
     {
@@ -196,8 +198,8 @@ struct HistorySource: DividedSource {
         return seam <= all.upperBound && seam != loaded ? seam : nil
     }
 
-    /// Records of the files were left out because the live input should have them. This waits until it is known to have
-    /// them.
+    /// Waits until the live input is known to have the files' records that were left out at the seam. Throws if the
+    /// live input ends without them.
     private func waitForOverlap(with leftOut: SeamCounts, _ task: SourceTask) async throws(ConnectorError) {
         let found: OverlapSearch.Findings? = try await search(for: leftOut, task) { found in
             if found.hasSeenAll { task.show(gap(in: found), of: table, isFailure: true) }

@@ -2,8 +2,12 @@ internal import Actors
 internal import CRabbitMQ
 internal import Dataflow
 
-/// Reads queues of a broker with AMQP 0-9-1, such as RabbitMQ, and publishes changes to an exchange. This type declares
-/// the options. ``AMQPConsumer`` and ``AMQPPublisher`` talk to the broker.
+/// The connector `amqp`, with which a user's table reads queues of an AMQP 0-9-1 broker such as RabbitMQ, and a sink
+/// publishes its changes to an exchange.
+///
+/// This type declares and checks the options. `AMQPBus`, below, decides which queues are read. For a source that names
+/// an exchange instead of queues, it also creates, binds and deletes a queue of the source's own. ``AMQPConsumer`` and
+/// ``AMQPPublisher`` move the messages.
 struct AMQPConnector: BusConnector {
     let outbound: OutboundAccess
 
@@ -68,7 +72,8 @@ struct AMQPConnector: BusConnector {
     }
 }
 
-/// The ``Bus`` for AMQP. A split is named by a number and a queue's name, which is empty for the source's own queue.
+/// The ``Bus`` for AMQP. A *split* is the part of the input that one consumer reads. Its name is a number and a queue's
+/// name, which is empty for the source's own queue.
 private struct AMQPBus: Bus {
     let access: BrokerAccess
     let hasIDs: Bool
@@ -103,7 +108,8 @@ private struct AMQPBus: Bus {
         }
         try declare(queue, link, isPassive: false)
         try bind(queue, link)
-        // The broker does not tell a queue's bindings, so the position has the exchange and the keys.
+        // The broker does not tell a queue's bindings, so the stored position records the exchange and the keys.
+        // Bindings that the options no longer name are removed.
         let bound: [String] =
             [access.options.text("exchange") ?? ""] + BusSource.list(access.options.text("routing_key"))
         let former: [String] = (split.position ?? []).dropFirst().split(separator: 0).map {
@@ -156,8 +162,8 @@ private struct AMQPBus: Bus {
         }
     }
 
-    /// The messages go back to their queues, because they are not acknowledged. An exchange gets a queue that goes with
-    /// the connection.
+    /// Fetches sample messages. They go back to their queues, because they are not acknowledged. An exchange is sampled
+    /// through a temporary queue, which the broker deletes when the connection ends.
     func sample(_ count: Int, _ access: BrokerAccess, into messages: BusMessages) throws(ConnectorError) {
         for name in queues.isEmpty ? [""] : queues {
             let consumer: AMQPConsumer

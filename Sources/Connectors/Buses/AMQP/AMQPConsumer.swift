@@ -2,8 +2,12 @@ internal import Actors
 internal import CRabbitMQ
 internal import Dataflow
 
-/// Receives the messages of an AMQP queue for a ``BusSource``, through librabbitmq. One acknowledgement covers a
-/// message and all messages before it.
+/// Receives the messages of an AMQP queue for a ``BusSource``, through librabbitmq. It assembles each message from its
+/// frames, converts the headers to JSON, and acknowledges the messages once the source has stored them. One
+/// acknowledgement covers a message and all messages before it.
+///
+/// The consumer also asks the broker regularly how long the queue is, and reports lost messages if the queue is
+/// deleted.
 final class AMQPConsumer: BusConsumer {
     private let link: AMQPLink
     private let queue: amqp_bytes_t
@@ -20,7 +24,8 @@ final class AMQPConsumer: BusConsumer {
 
     /// The position in a stream queue, or nil if the broker keeps the position.
     private var stream: AMQPStream?
-    /// The position if the queue is no stream. It records that the queue existed, and may be followed by its bindings.
+    /// The position to store if the queue is not a stream. It records that the queue existed, and may be followed by
+    /// the queue's bindings.
     var mark: [UInt8] = [2]
 
     var position: [UInt8] { stream?.position ?? mark }
@@ -53,7 +58,7 @@ final class AMQPConsumer: BusConsumer {
     func receive() throws(ConnectorError) {
         guard !isCancelled else { throw link.failure("the queue \"\(queue.text)\" was deleted") }
         do throws(ConnectorError) { try readFrames() } catch {
-            // The answer to the question for the queue's length may come before the broker's notice.
+            // If the queue was deleted, the request for its length may fail before the broker's cancel notice arrives.
             guard error.isMissing else { throw error }
             noteDeletion()
         }

@@ -9,7 +9,7 @@ final class AMQPPublisher: BusPublisher {
     private let exchange: amqp_bytes_t
     private let isMandatory: Bool
     private var properties: amqp_basic_properties_t = amqp_basic_properties_t()
-    /// The broker has confirmed all messages up to this number.
+    /// The broker has confirmed all messages up to this delivery tag.
     private var settled: UInt64 = 0
     /// For each later message, whether the broker has confirmed it. Confirms come in any order.
     private var open: [Bool] = []

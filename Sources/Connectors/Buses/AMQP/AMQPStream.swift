@@ -3,16 +3,19 @@ internal import CRabbitMQ
 internal import CXXHash
 internal import Log
 
-/// A consumer's position in one of RabbitMQ's stream queues, for which the broker keeps no position.
+/// A consumer's position in one of RabbitMQ's stream queues. For an ordinary queue, the broker remembers which messages
+/// were acknowledged. For a stream it does not, so ``AMQPConsumer`` uses this type to store its offset, to resume there
+/// after a restart, and to notice lost messages.
 ///
-/// A stream has no id that would show that it was deleted and created again. So reading begins with the last message
-/// that was read, which must still be the same.
+/// A stream has no id that would show that it was deleted and created again. So reading resumes with the last message
+/// that was read, whose hash must still be the same.
 struct AMQPStream {
     private let queue: String
     private var last: (offset: Int64, hash: UInt64)?
     /// Each consumer of a stream gets all messages, so only the queue's first consumer adds them to the log.
     private let isFirstConsumer: Bool
-    /// Earlier releases kept no offset. After them, reading begins at this time, in seconds since 1970.
+    /// Earlier versions of Dataprism stored no offset. After an upgrade from such a version, reading begins at this
+    /// time, in seconds since 1970.
     private let since: UInt64?
     private var isChecked: Bool = false
     private let began: ContinuousClock.Instant = .now
@@ -33,9 +36,11 @@ struct AMQPStream {
         last.map { Array("\($0.offset) \($0.hash)".utf8) } ?? since.map { Array("\($0)".utf8) } ?? [2]
     }
 
-    /// Other brokers than RabbitMQ may ignore the argument, so only a message shows that the queue is a stream.
+    /// Whether a message with an offset has arrived. Brokers other than RabbitMQ may ignore the offset argument, so
+    /// only such a message proves that the queue is a stream.
     var hasOffsets: Bool { isChecked }
 
+    /// Returns the value of the offset argument, which tells the broker where to begin.
     func start(_ link: AMQPLink) -> amqp_field_value_t {
         if let last { return .init(kind: UInt8(ascii: "l"), value: .init(i64: last.offset)) }
         if let since { return .init(kind: UInt8(ascii: "T"), value: .init(u64: since)) }
@@ -49,12 +54,14 @@ struct AMQPStream {
             isFinal: isFinal)
     }
 
-    /// A stream that is shorter than the offset sends nothing.
+    /// Throws if the message that was read last has not come again in time. A stream that is shorter than the requested
+    /// offset sends nothing at all.
     func checkSilence() throws(ConnectorError) {
         if last != nil, !isChecked, .now - began > BrokerAccess.timeout { throw replaced(isFinal: false) }
     }
 
-    /// Whether a message is new.
+    /// Returns whether a message is new, and if so, advances the position to it. The first message of a connection also
+    /// shows whether the stream was replaced or has deleted unread messages.
     mutating func takes(_ body: UnsafeRawBufferPointer, at offset: Int64, _ messages: BusMessages)
         throws(ConnectorError) -> Bool
     {

@@ -2,8 +2,11 @@ internal import Actors
 internal import CMosquitto
 internal import Dataflow
 
-/// Subscribes to topics of an MQTT broker, and publishes changes there. This type declares the options.
-/// ``MQTTConsumer`` and ``MQTTPublisher`` talk to the broker.
+/// The connector `mqtt`, with which a user's table subscribes to topics of an MQTT broker, and a sink publishes its
+/// changes there.
+///
+/// This type declares and checks the options. ``MQTTBus``, below, names, opens and removes the sessions in which the
+/// broker keeps messages while a source is away. ``MQTTConsumer`` and ``MQTTPublisher`` move the messages.
 struct MQTTConnector: BusConnector {
     let outbound: OutboundAccess
 
@@ -82,7 +85,8 @@ struct MQTTConnector: BusConnector {
     }
 }
 
-/// The ``Bus`` for MQTT. A split is a session, such as `2/3`: the third of three that share the subscriptions.
+/// The ``Bus`` for MQTT. Each *split*, the part of the input that one consumer reads, is a session. The split `2/3` is
+/// the third of three sessions that share the subscriptions.
 struct MQTTBus: Bus {
     let access: BrokerAccess
     let hasIDs: Bool

@@ -3,12 +3,13 @@ internal import CMosquitto
 internal import Glibc
 
 /// Receives MQTT messages with QoS 1 for a ``BusSource``. It uses a session that the broker keeps while the source is
-/// away, and reports a gap if the broker has forgotten that session.
+/// away, and reports possibly lost messages if the broker has forgotten that session. It also ends the subscriptions
+/// that the user has removed, and skips retained messages that the broker sends a second time.
 final class MQTTConsumer: BusConsumer {
     private let link: MQTTLink
     private let messages: BusMessages
     private let batchMax: Int
-    /// The session has had its retained messages. MQTT 3.1.1 sends them again for each connection.
+    /// Whether the session has already received its retained messages. MQTT 3.1.1 sends them again for each connection.
     private var hasRetained: Bool
     private var skipsRetained: Bool
     private let filters: [String]
@@ -18,7 +19,8 @@ final class MQTTConsumer: BusConsumer {
 
     /// The backlog is unknown, because MQTT does not say how many messages wait.
     let backlog: Int64? = nil
-    /// The broker does not tell which filters a session has, so the position does.
+    /// The state that the source stores: whether the retained messages have come, and the session's filters, because
+    /// the broker does not tell which filters a session has.
     var position: [UInt8] {
         [hasRetained ? 2 : 1] + Array((link.hasAllAnswers ? filters : filters + dropped).joined(separator: "\0").utf8)
     }

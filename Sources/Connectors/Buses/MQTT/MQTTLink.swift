@@ -4,10 +4,12 @@ internal import CMosquitto
 internal import Dataflow
 internal import Glibc
 
-/// A connection to an MQTT broker. One thread uses it.
+/// A connection to an MQTT broker. It wraps libmosquitto for ``MQTTConsumer`` and ``MQTTPublisher``: log-in, TLS,
+/// subscriptions, reading and writing. Use an instance from one thread only.
 ///
-/// libmosquitto makes the acknowledgement of a message as soon as it has read it. But if it is told that the program
-/// has threads, it only queues what it wants to send. So nothing reaches the broker before ``flush()``.
+/// A source must not acknowledge a message before it has stored the message, but libmosquitto makes the acknowledgement
+/// as soon as it has read one. So the link tells the library that the program has threads, which makes it only queue
+/// its outgoing packets. No acknowledgement then reaches the broker before ``flush()``.
 final class MQTTLink {
     private(set) var handle: OpaquePointer?
     let isVersion5: Bool
@@ -143,7 +145,7 @@ final class MQTTLink {
             try check(mosquitto_loop_write(handle, 1))
             _ = try read(within: 10)
         }
-        // The library would format a text for each message.
+        // Logging ends here, because the library would otherwise format a text for each message.
         mosquitto_log_callback_set(handle, nil)
     }
 
@@ -163,7 +165,7 @@ final class MQTTLink {
     func flush() throws(ConnectorError) {
         try check(mosquitto_loop_misc(handle))
         guard mosquitto_want_write(handle) else { return }
-        // The library writes each packet alone.
+        // The library writes each packet separately, so the socket is corked to send them together.
         cork(1)
         defer { cork(0) }
         let deadline: BrokerDeadline = BrokerDeadline()

@@ -7,6 +7,7 @@ internal import Dataflow
 final class MQTTPublisher: BusPublisher {
     private let link: MQTTLink
     private let retains: Bool
+    /// The number of messages that were sent and are not confirmed yet.
     private var open: Int = 0
     /// The first reason for which the broker has refused a message.
     private var refused: Int32?
@@ -25,7 +26,8 @@ final class MQTTPublisher: BusPublisher {
         try link.awaitAnswers()
     }
 
-    /// Returns a description if the broker retains a message in a topic that this template can give, and otherwise nil.
+    /// Looks for retained messages that a new sink would overwrite. Returns a description if the broker retains a
+    /// message in a topic that the template can produce, and otherwise nil.
     static func retainedMessages(under route: RowTemplate, _ access: BrokerAccess) throws(ConnectorError) -> String? {
         let marked: [UInt8] = route.chunks.flatMap {
             if case .text(let text) = $0 { text } else { [UInt8(ascii: "+")] }

@@ -2,8 +2,11 @@ internal import Actors
 internal import Dataflow
 internal import Reading
 
-/// The connector `nats`, which reads a stream of NATS JetStream and publishes changes to a stream. This type declares
-/// the options. ``NATSConsumer`` and ``NATSPublisher`` talk to the server.
+/// The connector `nats`, with which a user's table reads a stream of NATS JetStream, and a sink publishes its changes
+/// to a stream.
+///
+/// This type declares and checks the options. ``NATSBus``, below, gives each subject a durable consumer, fetches sample
+/// messages, and deletes the consumers of a dropped source. ``NATSConsumer`` and ``NATSPublisher`` move the messages.
 struct NATSConnector: BusConnector {
     let outbound: OutboundAccess
 
@@ -96,7 +99,7 @@ struct NATSConnector: BusConnector {
     }
 }
 
-/// The ``Bus`` for NATS JetStream. Each subject is a split.
+/// The ``Bus`` for NATS JetStream. Each subject is a *split*, the part of the input that one consumer reads.
 struct NATSBus: Bus {
     let access: BrokerAccess
     let stream: String

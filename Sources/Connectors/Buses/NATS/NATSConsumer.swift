@@ -5,9 +5,12 @@ internal import Glibc
 
 /// Reads one subject of a JetStream stream in order for a ``BusSource``, with a durable pull consumer.
 ///
-/// The position is the stream's sequence number, which alone decides which messages are new. If the server has
-/// delivered later messages to a task that died, these are first read from the stream itself. If a delivery goes
-/// missing, the task begins anew.
+/// The source stores the stream's sequence number together with the messages, and that number alone decides which
+/// messages are new. If the server has delivered later messages to a reader that crashed before storing them, these are
+/// first fetched from the stream itself. If a delivery goes missing, the consumer throws, and the source connects anew.
+///
+/// The consumer also detects *gaps*: the stream has deleted unread messages, was made anew, or was restored to an
+/// earlier state. The option `on_gap` decides whether a gap stops the source.
 final class NATSConsumer: BusConsumer {
     private let link: NATSLink
     private var stream: NATSStream
@@ -28,11 +31,12 @@ final class NATSConsumer: BusConsumer {
     private var replies: [CChar] = []
     /// Whether each message needs an acknowledgement of its own.
     private let acknowledgesEach: Bool
-    /// Nothing is pulled before the log has the position that the consumer begins at.
+    /// Whether the log has stored the position at which the consumer begins. Nothing is pulled before that.
     private var isRecorded: Bool = false
     private(set) var backlog: Int64?
 
-    /// The last message that was delivered. A stream that was restored and has grown again has another in its place.
+    /// The sequence and time of the last delivered message. If the stream has another message at that sequence, it was
+    /// restored to an earlier state and has grown again.
     private var sentinel: (sequence: Int64, time: Int64)?
 
     var position: [UInt8] {
@@ -47,7 +51,8 @@ final class NATSConsumer: BusConsumer {
         let words: [Substring] = split.position.map { String(decoding: $0, as: UTF8.self).split(separator: " ") } ?? []
         var known: Int64? = words.first.flatMap { Int64($0) }
         var info: [UInt8]? = try link.ask("CONSUMER.INFO.\(stream.name).\(name)", absent: [NATSLink.noConsumer])
-        // Some servers change a stream's time when they restart. But a new stream has no old consumer.
+        // A changed creation time alone does not prove that the stream is new, because some servers change it when they
+        // restart. The consumer must be missing too.
         if let last: Int64 = known, last > stream.last || info == nil && words.last != stream.created[...] {
             let isNew: Bool = words.last != stream.created[...]
             try gap(isNew ? "was deleted and made anew" : "has lost its messages \(stream.last + 1) to \(last)")
@@ -107,6 +112,7 @@ final class NATSConsumer: BusConsumer {
     /// Whether a sequence that is left out can only mean that a message was deleted before it was read.
     private var readsEach: Bool { isWhole && !acknowledgesEach && !stream.replacesMessages }
 
+    /// Reports it if the stream has deleted messages that were not read yet.
     private func checkBeginning(before end: Int64 = .max) throws(ConnectorError) {
         guard stream.first > sequence + 1 else { return }
         let last: Int64 = min(stream.first, end) - 1
@@ -120,6 +126,7 @@ final class NATSConsumer: BusConsumer {
         sequence = last
     }
 
+    /// Stops the source at a gap, or reports the gap as a dead letter if the option `on_gap` is `continue`.
     private func gap(_ what: String) throws(ConnectorError) {
         let text: String = "the stream \"\(stream.name)\" \(what)"
         guard bus.continuesAfterGaps else {
@@ -167,7 +174,8 @@ final class NATSConsumer: BusConsumer {
     private func take(_ message: OpaquePointer) throws(ConnectorError) {
         let reply: UnsafeRawBufferPointer = UnsafeRawBufferPointer(cString: natsMsg_GetReply(message))
         guard let numbers: Numbers = Numbers(reply) else {
-            // The request has expired, or has had its bytes.
+            // This is a status message, which normally says that the pull request has expired or has reached its byte
+            // limit.
             let reason: String = NATSLink.header("Description", of: message) ?? ""
             guard NATSLink.header("Status", of: message) == "408" || reason.contains("MaxBytes") else {
                 throw link.failure("the consumer \"\(name)\" has ended: \(reason)")

@@ -40,7 +40,7 @@ final class NATSLink {
         guard status != NATS_NO_SERVER else { throw failure(BrokerAccess.unreachable) }
         try check(status)
         try check(natsConnection_SubscribeSync(&subscription, connection, inbox))
-        // No more comes than was asked for.
+        // The inbox needs no limit, because the server sends no more messages than were requested.
         try check(natsSubscription_SetPendingLimits(subscription, -1, -1))
     }
 
@@ -102,7 +102,8 @@ final class NATSLink {
         return nil
     }
 
-    /// Asks JetStream, and returns its JSON. nil if it answers with the error `absent`.
+    /// Sends a request to JetStream's API, and returns the JSON answer. Returns nil if the answer is an error whose
+    /// code is in `absent`.
     func ask(_ subject: String, _ body: String = "", absent: [Int64] = []) throws(ConnectorError) -> [UInt8]? {
         var reply: OpaquePointer?
         let status: natsStatus = natsConnection_RequestString(&reply, connection, "\(api).\(subject)", body, 5000)

@@ -7,6 +7,7 @@ internal import Dataflow
 final class NATSPublisher: BusPublisher {
     private let link: NATSLink
     private let payloadMax: Int
+    /// The number of messages that were sent and are not confirmed yet.
     private var open: Int = 0
     /// The subjects of the messages since the last confirm, each followed by a zero byte.
     private var subjects: [UInt8] = []

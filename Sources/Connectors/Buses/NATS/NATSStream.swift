@@ -12,7 +12,8 @@ struct NATSStream {
     let last: Int64
     /// `limits`, `interest` or `workqueue`. With the last two, an acknowledgement deletes a message.
     let retention: String
-    /// Whether a newer message of a subject may have deleted older ones. The stream then has a subject's full number.
+    /// Whether a newer message of a subject may have deleted older ones, because of the stream's limit on messages per
+    /// subject.
     let replacesMessages: Bool
     /// Whether it deletes messages because of their age, number or size.
     let hasLimits: Bool

@@ -13,7 +13,8 @@ final class AvroDecoder: VersionedDecoder {
     private var limit: Int = 0
     private var digits: [UInt8] = []
 
-    /// Whether the branches of unions stay apart (``ReadingRules/exact``).
+    /// Whether the JSON shows which branch of a union a value has, where that would be ambiguous
+    /// (``ReadingRules/exact``).
     private let marksBranches: Bool
     private let scratch: UnsafeMutablePointer<UInt8> = .allocate(capacity: AvroDecoder.scratchBytes)
 
@@ -31,7 +32,8 @@ final class AvroDecoder: VersionedDecoder {
         )
     }
 
-    /// A field's default becomes its column's, so records of schemas without the field get it.
+    /// The columns for the schema's fields. A field's default becomes its column's default, so that records whose
+    /// schemas lack the field get that value.
     var columns: [ColumnSchema] {
         zip(schema.fields(of: schema.root), schema.nodes[schema.bare(schema.root)].members).map { field, member in
             let type: DataType = schema.type(of: field.node)
@@ -115,7 +117,7 @@ final class AvroDecoder: VersionedDecoder {
             } else {
                 DoubleText.append(raw.loadUnaligned(as: Double.self), to: &text)
             }
-            // NaN and Infinity.
+            // NaN and Infinity are not JSON numbers, and need quotes.
             guard text[text.count - 1] > UInt8(ascii: "9") else { return }
             text.insert(UInt8(ascii: "\""), at: start)
             text.append(UInt8(ascii: "\""))

@@ -104,7 +104,7 @@ final class AvroFile: Unpacker {
         return (count, bytes)
     }
 
-    /// A CRC-32 of the plain bytes follows the compressed ones.
+    /// Decompresses a Snappy block, and checks the CRC-32 of the plain bytes, which follows the compressed bytes.
     private static func unsnapped(_ stored: [UInt8]) throws(InflateError) -> [UInt8] {
         var size: Int = 0
         let packed: [CChar] = stored.dropLast(4).map { CChar(truncatingIfNeeded: $0) }

@@ -1,15 +1,16 @@
 internal import Actors
 internal import Dataflow
 
-/// A parsed Avro schema, kept as a table of its types. Types refer to each other by their indexes in the table, so they
-/// may be recursive.
+/// A parsed Avro schema, by which ``AvroDecoder`` reads binary records and from which a source gets its SQL column
+/// types. The schema is kept as a table of its types (*nodes*). Types refer to each other by their indexes in the
+/// table, so they may be recursive.
 struct AvroSchema {
     enum Kind: String {
         case null, boolean, int, long, float, double, bytes, string, record, array, map, fixed, union
         case symbols = "enum"
     }
 
-    /// What a value stands for.
+    /// Avro's logical type of a value, such as a date for an `int`.
     enum Meaning: Equatable {
         case plain, date, uuid, duration, bigDecimal
         case decimal(scale: Int)
@@ -64,7 +65,10 @@ struct AvroSchema {
         "string uuid": .uuid, "fixed uuid": .uuid, "fixed duration": .duration, "bytes big-decimal": .bigDecimal,
     ]
 
-    /// - Parameter columns: the table's. A field that has none goes by an alias that has one.
+    /// Parses a schema and the schemas that it refers to.
+    ///
+    /// - Parameter columns: the names of the table's columns. A field whose name is not among them takes the name of an
+    ///   alias that is.
     init(_ schema: SchemaText, columns: [String] = []) throws(ConnectorError) {
         wanted = Set(columns.map { $0.lowercased() })
         for text in schema.references.map(\.text) + [schema.text] {
@@ -153,7 +157,8 @@ struct AvroSchema {
         return members.count - list.count..<members.count
     }
 
-    /// A logical type that does not fit its base is ignored, as Avro demands.
+    /// Records a node's logical type and annotations. A logical type that does not fit its base is ignored, as Avro
+    /// demands.
     private mutating func note(_ json: JSONB, of node: Int) {
         let name: String = "\(nodes[node].kind.rawValue) \(json["logicalType"]?.string ?? "")"
         var meaning: Meaning = Self.meanings[name] ?? .plain

@@ -2,9 +2,9 @@ internal import Actors
 internal import Dataflow
 internal import Reading
 
-/// The format `debezium_avro`: database changes that Debezium has encoded in Avro. Each message is converted to the
-/// JSON that Debezium would have sent with its schema, and then read by ``DebeziumRecordFormat``, so both forms mean
-/// the same.
+/// The format `debezium_avro`: database changes that Debezium has encoded in Avro. A source converts each message to
+/// the JSON that Debezium would have sent with its schema, and then reads it with ``DebeziumRecordFormat``, so both
+/// forms mean the same. A sink writes its changes in the same envelope, with `before`, `after` and `op`.
 struct DebeziumAvroFormat: SchemaFormat, SchemaWriting {
     let outbound: OutboundAccess
     let needsMark: Bool = false
@@ -86,6 +86,7 @@ private final class ChangeWriter: RowWriter {
     }
 }
 
+/// Converts a message to Debezium's JSON, with the `schema` that describes its values and the `payload`.
 private final class ChangeDecoder: MessageDecoder {
     private let values: AvroDecoder
     private let front: [UInt8]

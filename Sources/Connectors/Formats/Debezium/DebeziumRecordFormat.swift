@@ -50,8 +50,9 @@ private final class DebeziumReader: RecordReader {
             input.table.rules.readsMarkers
             && input.table.columns.contains { $0.name == TombstoneMarker.name }
         let decodes: Bool = input.table.rules.decodesDebeziumValues
-        // Records are converted before they are appended, so an older table's replay does not depend on this. Only a
-        // virtual table converts its records again.
+        // A stored table converts its records before they are appended, so an older table can start to decode values
+        // without changing its earlier rows. Only a virtual table, which reads in place, converts the same records
+        // again.
         rows = decodes || input.table.options["storage"] != "virtual" ? DebeziumRows(input) : nil
         keys = decodes ? DebeziumRows(input) : nil
     }
@@ -100,7 +101,7 @@ private final class DebeziumReader: RecordReader {
         let wrapped = wrapped
         if let wrapped, !fields.read(wrapped.payload) { throw RecordRefusal("its payload is no JSON object") }
         guard let operation = fields["op"] else {
-            // A row without its change, as ExtractNewRecordState makes it.
+            // This is a bare row without the envelope, as Debezium's ExtractNewRecordState makes it.
             rows?.use(wrapped?.schema, isEnvelope: false)
             return try add(row: wrapped?.payload ?? record, before: nil, isUpdate: true, isRow: false, to: &builder)
         }

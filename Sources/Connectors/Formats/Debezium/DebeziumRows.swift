@@ -2,8 +2,12 @@ internal import Dataflow
 internal import Glibc
 internal import Reading
 
-/// Turns a row as Debezium encodes it into the JSON object that a table reads. Fields without a column stay as they
-/// are.
+/// Turns a row from Debezium's JSON into the JSON object that a table reads. Debezium encodes some values in its own
+/// way, such as a date as a number of days. This class matches the row's fields to the table's columns, and has
+/// ``DebeziumValues`` decode each value. Fields without a column stay as they are.
+///
+/// It also handles the placeholder that Debezium sends for a large value which an update has not changed. The value is
+/// then taken from the change's `before`, or the column keeps its stored value.
 final class DebeziumRows {
     /// The row that was decoded last.
     private(set) var text: [UInt8] = []
@@ -14,7 +18,8 @@ final class DebeziumRows {
     /// The columns that can keep their stored values.
     private let keepable: Set<String>
     private let key: Set<String>
-    /// False for a table whose first rows were not decoded. Its keys must go on finding these rows.
+    /// Whether the key's values are decoded. This is false for a table of an early version of Dataprism, which stored
+    /// keys undecoded. New changes must go on finding these rows.
     private let decodesKey: Bool
     private var values: DebeziumValues
     private var fields = JSONFields()

@@ -14,8 +14,8 @@ struct DebeziumValues {
 
     /// How long the text of the row may become.
     var bytesMax = 0
-    /// Whether a number without a schema counts milliseconds if that gives a time in the years 2001 to 2100. Tables of
-    /// 0.2.0 have always read such times, and rightly.
+    /// Whether a number without a schema counts milliseconds if that gives a time in the years 2001 to 2100. Tables
+    /// from Dataprism 0.2.0 have always read such times correctly, and must go on doing so.
     var takesPlausibleMilliseconds: Bool = false
     private let timeUnit: TimeUnit?
     /// Whether strings for numbers are Base64. nil if the table does not say.

@@ -57,7 +57,8 @@ struct ProtobufFormat: SchemaFormat, SchemaWriting, PackedFormat {
             guard let own: String = options["schema"], own.hasPrefix("file:"), let slash = own.lastIndex(of: "/") else {
                 return nil
             }
-            // A registry's schema must not choose what the node reads.
+            // Only the table's own schema may import files, because a registry's schema must not choose which files the
+            // node reads.
             guard try ownSchema(options)?.text == schema.text else { return nil }
             return try outbound.secrets.publicText(own[...slash] + name)
         }
@@ -79,6 +80,7 @@ struct ProtobufFormat: SchemaFormat, SchemaWriting, PackedFormat {
     }
 }
 
+/// Reads a file in which each message follows its length, and makes a JSON line of each message.
 private final class DelimitedMessages: Unpacker {
     private var window: PackedWindow
     private let schema: ProtobufSchema

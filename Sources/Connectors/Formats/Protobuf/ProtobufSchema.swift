@@ -3,7 +3,9 @@ internal import CProtobuf
 internal import Dataflow
 internal import Reading
 
-/// A `.proto` schema, compiled at run time by the Protobuf library, which decodes messages of one of its types to JSON.
+/// A `.proto` schema that a user or a schema registry has supplied, compiled at run time by the Protobuf library.
+/// Sources use it to decode messages to JSON and to find their columns, and sinks to look up the fields that they
+/// write.
 final class ProtobufSchema: VersionedDecoder {
     private let own: OpaquePointer = dp_proto_new()
     private let isRegistered: Bool
@@ -67,7 +69,8 @@ final class ProtobufSchema: VersionedDecoder {
         } ?? ([], [])
     }
 
-    /// From ``ReadingRules/exact`` on, no field is lost, and none seems set that is not.
+    /// Sets the decoder up for a table, and returns it. For tables with the rules ``ReadingRules/exact`` or later, no
+    /// field is lost, and no unset field appears as set.
     func reading(for table: TableSchema) -> ProtobufSchema {
         if table.rules.keepsBranchesApart { dp_proto_be_exact(own) }
         return self

@@ -28,7 +28,8 @@ struct ExactSink: SinkTarget {
     func publish(_ batch: SinkBatch) async throws(ConnectorError) { try await target.publish(batch) }
 
     func prepare(_ batch: SinkBatch) async throws(ConnectorError) -> String? {
-        // No correction can change a batch that an earlier release has recorded.
+        // A batch that already has a note was recorded before, perhaps by an earlier version of Dataprism. No
+        // correction can change it, so it is not checked.
         if batch.record.note == nil { try refuseLosses(in: batch) }
         return try await target.prepare(batch)
     }

@@ -129,7 +129,8 @@ final class FieldNames {
         fields.firstIndex { $0.name == name } ?? fields.firstIndex { $0.name.lowercased() == name.lowercased() }
     }
 
-    /// A number that comes back with another name and an unrelated type was used again for another field.
+    /// Whether two fields with one identity can be the same field. A Protobuf number that comes back with another name
+    /// and an unrelated type was reused for another field.
     private static func mayBeSame(_ a: SchemaField, _ b: SchemaField) -> Bool {
         a.number == nil || a.name == b.name || a.type == b.type || a.type.isNumeric && b.type.isNumeric
     }

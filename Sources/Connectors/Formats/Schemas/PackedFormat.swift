@@ -2,9 +2,10 @@ package import Actors
 package import Dataflow
 package import Reading
 
-/// A format, such as Avro or Parquet, whose records cannot simply be cut from the bytes of a file or request. The bytes
-/// are first unpacked to JSON lines, much as compressed text is decompressed. So the format's reader gets JSON lines
-/// whenever its input has a layout.
+/// A *packed* format, such as Avro or Parquet, is one whose records cannot simply be cut from the bytes of a file or
+/// request as lines can. The bytes are first unpacked to JSON lines, much as compressed text is decompressed, and the
+/// code for text files then reads these lines. This file has the protocols for that step, and a buffer for formats that
+/// are parsed in order.
 package protocol PackedFormat: RecordFormat {
     func unpacker(of input: PackedInput, for table: TableSchema) throws(ConnectorError) -> any Unpacker
 }

@@ -129,7 +129,8 @@ final class UnpackedReader: RecordReader {
     private var text: [UInt8] = []
     let keepsObjectLines: Bool
 
-    /// A blank before a string says that it is a value of its own, whatever it looks like.
+    /// The decoders put this blank before a JSON string that is a plain string, so that it is not parsed as a document
+    /// even if it looks like one.
     static let plainMark: UInt8 = 0x20
 
     init(_ input: FormatInput) {
@@ -154,7 +155,7 @@ final class UnpackedReader: RecordReader {
                 JSONB.reading(document, { _ in true }) != nil
             else { continue }
             text += record[copied..<start - base]
-            // A pushed message is read twice.
+            // A pushed message passes through this reader twice, and the second pass must not parse the string again.
             if document.first == UInt8(ascii: "\"") { text.append(Self.plainMark) }
             text += document
             copied = start - base + field.value.count
@@ -170,7 +171,7 @@ final class SchemaReader: FetchingReader {
     private let table: TableSchema
     private let registry: SchemaRegistry?
     private let rows: any RecordReader
-    /// The place of the key's column among the given ones.
+    /// The index of the key's column among the columns that the connector fills.
     private let keyPlace: Int?
     private let readsKeys: Bool
     /// The decoder for each schema, by the registry's id. The key nil stands for the table's own schema.

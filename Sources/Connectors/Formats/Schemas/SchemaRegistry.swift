@@ -26,7 +26,8 @@ struct SchemaVersion: Sendable {
     let schema: SchemaText
 }
 
-/// A schema registry with Confluent's interface.
+/// A schema registry with Confluent's interface. It keeps each schema under an id, and as a version of a named
+/// *subject*.
 struct SchemaRegistry: Sendable {
     private let url: String
     private let user: String?
@@ -134,7 +135,7 @@ struct SchemaRegistry: Sendable {
     func register(_ schema: SchemaText, as subject: String) async throws(ConnectorError) -> Int32 {
         let body: [String: String] = ["schema": schema.text, "schemaType": schema.language.rawValue]
         let path: String = "subjects/\(Self.escaped(subject))"
-        // Looking it up needs fewer rights.
+        // The schema is looked up first, because that needs fewer rights than registering it.
         if let id: Int32 = try await ask(path, posting: body)?.id { return id }
         guard let id: Int32 = try await ask(path + "/versions", posting: body)?.id else {
             throw ConnectorError("the schema registry \(url) gives no id for the subject \"\(subject)\"")

@@ -9,7 +9,7 @@ internal import Synchronization
 
 /// A column of a sink, in the terms that Avro, Protobuf and Parquet have in common.
 struct SinkField: Sendable {
-    /// The shim of Parquet knows them by these letters.
+    /// The raw values are the letters by which the C wrapper of the Parquet library knows the kinds.
     enum Kind: Character, Sendable {
         case boolean = "b", integer = "i", bigint = "l", real = "f", double = "d", bytes = "y", decimal = "n"
         case date = "D", time = "t", timestamp = "T", timestamptz = "Z"
