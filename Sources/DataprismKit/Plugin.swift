@@ -1,6 +1,8 @@
 internal import CPlugin
 
-/// All that a shared library offers to a node. Return it from the library's entry point:
+/// The root of a plug-in: a shared library with which users add their own functions, processors and connectors to a
+/// Dataprism node. A `Plugin` lists these items, and the rest of this file exports them through the node's C interface.
+/// Return it from the library's entry point:
 ///
 /// ```swift
 /// @_cdecl("dataprism_plugin")

@@ -1,7 +1,8 @@
 internal import CPlugin
 
-// Adapts a plug-in's `Processor`, which is stateful logic for each key, to the C interface through which the node calls
-// it. The node passes keys with their states and rows, and gets back the new states, wake-up times and emitted rows.
+// Adapts a plug-in's `Processor`, a user's function that keeps state and timers for each key, to the C interface
+// through which the node calls it. The node passes keys with their stored states and new rows. It gets back each key's
+// new state, the time of its next timer, and the emitted rows.
 
 extension Processor {
     /// The description that the node loads. This property is inlined into the plug-in, so that the loop over the rows

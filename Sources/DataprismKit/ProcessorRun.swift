@@ -1,5 +1,7 @@
-/// Runs a ``Processor`` over the rows and due timers of one key after the other, and loads and stores each key's state.
-/// A node and a ``ProcessorHarness`` both use this type, so tests behave like production.
+/// Runs a ``Processor``, a plug-in's function that keeps state and timers for each key. For one key after the other,
+/// this type decodes the stored state, passes the key's rows and due timers to the processor in time order, undoes any
+/// call that throws, and encodes the new state. A node and a ``ProcessorHarness`` both use this type, so tests behave
+/// like production.
 ///
 /// A key's stored bytes are empty, or begin with a byte that holds twice the number of timers, plus 1 if a state
 /// follows the timers. From 127 timers on, their number is in four more bytes.
@@ -21,7 +23,7 @@ struct ProcessorRun<Logic: Processor> {
     @inlinable
     init(_ logic: Logic) { self.logic = logic }
 
-    /// The last key's next timer.
+    /// The time of the next timer of the key that ran last, or `.max` if it has none.
     @inlinable
     var wake: Int64 { context.agenda.last ?? .max }
 

@@ -1,7 +1,8 @@
 @_spi(Reflection) import Swift
 
-/// Maps a plug-in's row type to columns, by reflection. The columns are the stored properties of a struct, the elements
-/// of a tuple, or one ``SQLValue``.
+/// Plug-in authors describe rows as ordinary Swift types, but the node passes and expects columns. This type converts
+/// between the two, by reflection. The columns are the stored properties of a struct, the elements of a tuple, or one
+/// ``SQLValue``.
 ///
 /// A property `sensorID` is the column `sensor_id`. Rows are converted column by column.
 struct RowLayout<Row>: Sendable {

@@ -1,4 +1,6 @@
-/// A Swift type that stands for a type of SQL. Arguments, results and the properties of rows have such types.
+/// A Swift type that stands for a SQL type, so that a plug-in's functions can take and return it. The plug-in's
+/// arguments, results and the properties of its rows have such types. This file has the protocol, and its conformances
+/// for the standard library's types.
 ///
 /// | Swift | SQL |
 /// | --- | --- |

@@ -1,5 +1,6 @@
-/// Encodes the state of a processor or an accumulator as bytes for the node to store, and decodes it. Only the same
-/// version of the same processor or accumulator reads these bytes.
+/// A plug-in's processors and accumulators (aggregate functions) keep a state of a Swift type for each key, but the
+/// node stores only bytes. This type encodes such a state, and decodes it. Only the same version of the same processor
+/// or accumulator reads these bytes.
 ///
 /// A value without references is stored as its raw bytes. Other values go through `Codable`.
 @usableFromInline
@@ -66,7 +67,8 @@ final class StateTree {
         return child
     }
 
-    /// An optional is not plain here, because what `encode` has written, `decodeIfPresent` may read.
+    /// Whether a value is stored as its raw bytes. An optional is not, because `decodeIfPresent` may read a value that
+    /// `encode` has written.
     private static func isPlain<Value>(_: Value.Type) -> Bool {
         _isPOD(Value.self) && !(Value.self is any ExpressibleByNilLiteral.Type)
     }

@@ -9,7 +9,7 @@ internal import Synchronization
 /// be many, or if anything fails, the run gives no answer, and the caller runs the query in the ordinary way, with
 /// ``QueryRunner``.
 package final class QueryProgram: Sendable {
-    /// What a scan needs to know of its relation.
+    /// Describes the table or view that one scan reads.
     struct ScannedRelation: Sendable {
         let relation: RelationID
         /// The columns that the query reads.
@@ -22,28 +22,30 @@ package final class QueryProgram: Sendable {
     /// The plan, whose expressions have a ``Expression/constant(_:type:)`` for each part that depends only on the
     /// arguments.
     let plan: QueryPlan
-    /// The expressions behind these constants. They read the arguments as columns.
+    /// The expression that computes each of the plan's constants. These expressions read the arguments as columns.
     let constants: [Expression]
     /// The type of each argument, or nil if the query does not use that argument.
     let argumentTypes: [DataType?]
     let scans: [OperatorID: ScannedRelation]
-    /// The views whose dead letters could make any answer wrong, and those that could only make an empty one wrong.
+    /// The views whose dead letters (rows that have failed, and so are missing) could make any answer wrong, and the
+    /// views whose dead letters could only make an empty answer wrong.
     let failureSources: (always: [RelationID], ifEmpty: [RelationID])
-    /// All relations whose shards a run may ask for rows or for dead letters.
+    /// All tables and views whose shards (each worker's share of the rows) a run may ask for rows or dead letters.
     package let relations: [RelationID]
-    /// The plain views that were inlined into the plan. A violated expectation can hold them back.
+    /// The plain views that were inlined into the plan. A violated expectation (a rule of data quality) can hold such a
+    /// view back.
     package let inlinedViews: [RelationID]
     /// The sets of steps that no run is using. Operators keep no rows from one run to the next, but only one thread can
     /// use them at a time.
     private let idle: Mutex<[ProgramSteps]> = Mutex([])
 
-    /// The most bytes of the rows that one operator gives. Their number is at most ``Delta/rowsMax``.
+    /// The limit on the size of the rows that one operator returns. The limit on their number is ``Delta/rowsMax``.
     package static let bytesMax: Int = 4 << 20
     private static let nodesMax: Int = 128
     private static let idleMax: Int = 8
     private static let passedBytesMax: Int = 1 << 20
 
-    /// nil if the plan has a part that no program can run.
+    /// Compiles a plan. Returns nil if the plan has a part that no program can run.
     ///
     /// - Parameter argument: gives the number of the argument that an expression stands for, from 0.
     package init?(_ given: QueryPlan, _ catalog: CatalogState, argument: (Expression) -> Int?) {
@@ -126,8 +128,9 @@ package final class QueryProgram: Sendable {
         return needed
     }
 
-    /// The ordinary path refuses a query, or adds a notice, if it could take a view's failed rows for absent. A run
-    /// declines in all these cases.
+    /// Finds the views whose failed rows could make the answer wrong. ``QueryRunner``'s callers refuse a query, or add
+    /// a notice, if the query could mistake failed rows for absent rows. A program's run gives no answer in all these
+    /// cases.
     private static func failureSources(of read: [RelationID], in plan: QueryPlan, _ catalog: CatalogState)
         -> (always: [RelationID], ifEmpty: [RelationID])
     {
@@ -164,14 +167,14 @@ extension Expression {
 }
 
 extension Relation {
-    /// The columns by which its shards find rows. Empty if they cannot.
+    /// The columns by which the relation's rows can be looked up. Empty if rows cannot be looked up by key.
     package var keyForLookUps: [Int] {
         schema != nil || !key.contains { columns[$0].type.hasSeveralEncodings } ? key : []
     }
 }
 
 extension QueryPlan {
-    /// Whether it shows columns of the row whose key equals some values, and does nothing else.
+    /// Whether the plan only shows columns of the row whose key equals some values.
     fileprivate func onlyFindsRow(by key: [Int]) -> Bool {
         let nodes: [GraphNode] = graph.nodes
         guard !key.isEmpty, (2...3).contains(nodes.count), case .filter(let condition) = nodes[1].kind else {

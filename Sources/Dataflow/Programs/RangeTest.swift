@@ -1,6 +1,8 @@
 /// A condition such as `id > $1`, which compares a column with a value, in a ``QueryProgram`` (the fast path for small
-/// queries). Such a condition can be expressed exactly as a range of values. So a step that has asked its input for
-/// that range need not test the rows again.
+/// queries).
+///
+/// Such a condition can be expressed exactly as a range of the column's values. So the program's filter asks its input
+/// only for the rows in that range, and need not evaluate the condition for each row.
 struct RangeTest {
     private enum ComparedValue {
         case literal(Column)
@@ -31,6 +33,7 @@ struct RangeTest {
         symbol = side == 0 ? written : mirrored
     }
 
+    /// Narrows the column's range to the values that meet the condition. `constants` has this run's values.
     func narrow(_ range: inout ColumnRange, _ constants: [Column]) {
         switch value {
         case .literal(let given): range.add(symbol, given)
@@ -40,7 +43,7 @@ struct RangeTest {
 }
 
 extension DataType {
-    /// Whether SQL's comparisons of two values are known to give just what ``RowOrder`` does.
+    /// Whether SQL's comparisons of this type are known to agree with the order of stored values (``RowOrder``).
     var comparesAsStored: Bool {
         switch self {
         case .smallint, .integer, .bigint, .text, .uuid, .date, .timestamp, .timestamptz: true

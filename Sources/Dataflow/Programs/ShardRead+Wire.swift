@@ -1,11 +1,12 @@
-// Encodes a `ShardRead`, a small query's request for rows of a view or table, and its answer as bytes for another node.
-// Both are written as lists of row batches (deltas), which is far quicker than CBOR.
+// A small query may need rows of a view or table that another node keeps. It then sends that node a `ShardRead`, which
+// says which rows are wanted, and gets the found rows back. This file encodes and decodes both messages. Each is
+// written as a list of row batches (`Delta`s), which is far quicker than the general-purpose CBOR encoding.
 
 extension ShardRead {
-    /// The first delta has all whole numbers, the second the relation's name and a NULL of each of its columns. Then
-    /// comes a delta for each value or list of values.
+    /// Appends the encoded request to `bytes`. The first batch has all integers of the request. The second batch has
+    /// the relation's name, and a NULL of each column's type. Then comes a batch for each value or list of values.
     ///
-    /// - Parameter header: numbers of the caller's own.
+    /// - Parameter header: numbers that the caller sends along, and that ``decode(_:)`` returns unchanged.
     package func encode(header: [Int64], to bytes: inout [UInt8]) {
         var numbers: [Int] = [isOfErrors ? 1 : 0, access.limit ?? -1]
         var values: [Column] = []

@@ -2,7 +2,7 @@
 /// request goes to each *shard* (one worker's share of the rows) that may have such rows. The extension below answers
 /// it by key, by index or by a short scan, and declines if that would take long.
 package struct ShardRead: Sendable {
-    /// What shards have found.
+    /// The answer to a read, from one shard or combined from several.
     package struct FoundRows: Sendable {
         /// The rows that were found, with only the read's ``ShardRead/columns``.
         package var rows: [Delta] = []
@@ -24,12 +24,12 @@ package struct ShardRead: Sendable {
         case found(FoundRows)
         /// The shard has still to build the index.
         case lacksIndex(IndexScan)
-        /// The rows are too many, or are not there. The query must run in the ordinary way.
+        /// The rows are too many, or the shard cannot serve them. The query must run without the fast path.
         case declined
     }
 
     package let relation: RelationID
-    /// Whether it asks for the relation's row errors instead of its rows.
+    /// Whether the read asks for the errors of the relation's failed rows, instead of its rows.
     package let isOfErrors: Bool
     /// The columns to return, in ascending order. They include all columns that ``access`` names.
     let columns: [Int]
@@ -37,7 +37,8 @@ package struct ShardRead: Sendable {
     package let key: [Int]
     package let access: RowAccess
 
-    /// A shard with at most this many slots is read whole, because an index would save nothing.
+    /// A shard with at most this many slots (numbered places for rows) is read whole, because an index would save
+    /// nothing.
     static let fewSlots: Int32 = 64
     /// The most keys that are looked up in rows on disk.
     static let coldKeysMax: Int = 64
@@ -62,7 +63,8 @@ package struct ShardRead: Sendable {
 }
 
 extension ShardRows {
-    /// Answers a read as of the end of an epoch that was not forgotten. The work is bounded: a larger read is declined.
+    /// Answers a read with the rows as they were at the end of `epoch`, a step of the pipeline that the shard must
+    /// still remember. A read that would take much work is declined.
     package func rows(asOf epoch: Int64, for read: ShardRead) -> ShardRead.ReadOutcome {
         let own: [DataType] = types
         guard read.columns.allSatisfy({ $0 < own.count && own[$0] == read.access.types[$0] }) else { return .declined }
@@ -114,7 +116,8 @@ extension ShardRows {
                     finding.isAll = isAll
                     break
                 }
-                // The index also names versions of other epochs, and rows that other ranges leave out.
+                // Too few rows were left, so try again with more. The index also lists rows of other epochs, and rows
+                // that the ranges of other columns rule out.
                 finding.rows = []
                 count = count < wanted + 8 ? wanted + 8 + wanted / 2 : 4 * count
             }
@@ -126,7 +129,8 @@ extension ShardRows {
         return .found(finding)
     }
 
-    /// Reads by the index that gives the order. nil if the scan of the other index is the better way.
+    /// Reads by the index that gives the wanted order. Returns nil if `scan`, which uses another index, is the better
+    /// way.
     private func rowsInOrder(asOf epoch: Int64, for read: ShardRead, insteadOf scan: IndexScan, _ index: RowIndex)
         -> ShardRead.ReadOutcome?
     {

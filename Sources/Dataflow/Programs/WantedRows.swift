@@ -1,5 +1,8 @@
-/// Describes which rows of an operator or a relation the rest of a query can use. A ``QueryProgram`` passes it down to
-/// its inputs, so that they read no more than needed.
+/// A query such as `WHERE owner = 7 ORDER BY created LIMIT 20` can use only a few rows of its table. This type
+/// describes such rows: by ranges of column values, an order and a limit. In a ``QueryProgram``, the fast path for
+/// small queries, each operator passes a description down to its inputs, so that they read no more than needed.
+///
+/// The extensions below filter a batch of rows by the ranges.
 struct WantedRows: Sendable {
     /// The ranges, by column. The answer must have exactly the rows within these ranges.
     var ranges: [Int: ColumnRange] = [:]
@@ -18,7 +21,8 @@ struct WantedRows: Sendable {
         if ranges[column] == nil { ranges[column] = range } else { ranges[column]?.add(range) }
     }
 
-    /// Takes over the order of other wanted rows, as far as `source` finds its keys among these rows' columns.
+    /// Takes over the order and limit of `other`. `source` translates a column of `other` into a column of these rows,
+    /// and the order ends before the first column that has no translation.
     mutating func takeOrder(of other: WantedRows, source: (Int) -> Int?) {
         for var key in other.order {
             guard let column: Int = source(key.column) else { break }
@@ -45,7 +49,7 @@ extension Delta {
 }
 
 extension ColumnRange {
-    /// Moves the numbers of the rows that it contains to the front, and returns how many they are.
+    /// Moves the numbers of the rows whose values are in this range to the front of `rows`, and returns their count.
     fileprivate func keep(_ rows: UnsafeMutableBufferPointer<Int32>, of column: Column) -> Int {
         func keep(where isKept: (Int) -> Bool) -> Int {
             var count: Int = 0

@@ -16,7 +16,7 @@ package final class ColumnCache: Sendable {
         }
     }
 
-    /// Some columns of the rows of a ``Key``.
+    /// Some decoded columns of the records that a ``Key`` names.
     // SAFETY: one thread fills the stores. They never change once the cache has them.
     package struct Chunk: @unchecked Sendable {
         package private(set) var count: Int = 0
@@ -62,7 +62,8 @@ package final class ColumnCache: Sendable {
         }
     }
 
-    /// One column of a chunk. Without a column, it only says that the chunk was scanned, and how many rows it has.
+    /// The key of a cache entry: one column of a chunk. The entry whose `column` is nil has no values. It records that
+    /// the chunk was scanned, and how many rows the chunk has.
     private struct Name: Hashable {
         let key: Key
         let column: Int?
@@ -78,6 +79,7 @@ package final class ColumnCache: Sendable {
     private struct State {
         var entries: [Name: Entry] = [:]
         var bytes: Int = 0
+        /// Whether a caller has been told to call ``ColumnCache/sweep()`` regularly, which drops unused entries.
         var isSwept: Bool = false
         /// A counter that increases with each scan and each sweep.
         var time: Int = 0
@@ -161,7 +163,8 @@ package final class ColumnCache: Sendable {
 }
 
 extension MemoryBudget {
-    /// Keeps the columns that a scan has made of some records, in at most half of the room of queries.
+    /// Caches the columns that a scan has decoded. The cache gets only free memory, and at most half of ``others``, the
+    /// budget of queries, answers and buffers.
     ///
     /// If it returns true, call ``ColumnCache/sweep()`` once a minute, for as long as that returns true.
     package func keep(_ chunk: ColumnCache.Chunk, for key: ColumnCache.Key, scanBegan: Int) -> Bool {

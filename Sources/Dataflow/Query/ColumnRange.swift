@@ -23,7 +23,7 @@ package struct ColumnRange: Sendable {
         if symbol.first == ">" { raise(to: bound) } else { lower(to: bound) }
     }
 
-    /// Narrows the range to those values of `column` that it contains.
+    /// Narrows the range to a list: the values of `column` that lie within the present range.
     mutating func add(values column: Column) {
         if column.count == 1, contains(column, row: 0) {
             values = column
@@ -155,7 +155,7 @@ struct RangeFinder {
         if ranges[column]?.values?.count == 0 { isEmpty = true }
     }
 
-    /// Reads `a > x OR a = x AND b > y`, which is also what a comparison of rows becomes.
+    /// Derives a bound from `a > x OR a = x AND b > y`, which is also the form that `(a, b) > (x, y)` is rewritten to.
     private mutating func filter(rowComparison alternatives: [Expression]) {
         guard let bound: RowBound = rowBound(alternatives.map(\.conjuncts)) else { return }
         let first: RowBound.ComparedColumn = bound.fields[0]

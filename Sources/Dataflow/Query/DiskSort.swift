@@ -1,4 +1,4 @@
-/// An external merge sort, for an answer that exceeds the memory of queries.
+/// An external merge sort, with which ``QueryRunner`` sorts a query's answer that is too large for memory.
 ///
 /// ``add(_:isCancelled:)`` writes sorted runs to a file. ``merge(hold:_:)`` then holds two batches of each run, and
 /// passes on the rows in the same order as ``SortedRows`` would give them.
@@ -13,7 +13,8 @@ final class DiskSort {
     private let types: [DataType]
     private let file: RowFile
     private var runs: [Run] = []
-    /// Whether rows may cancel each other.
+    /// Whether rows have weights (signed numbers of copies), so that an insertion and a retraction may cancel each
+    /// other.
     private var hasWeights: Bool = false
 
     /// A smaller answer never goes to disk, because that would free too little memory.
@@ -27,7 +28,7 @@ final class DiskSort {
         var passed: Int = 0
     }
 
-    /// - Parameter memoryBytes: the size of the rows that had room in memory.
+    /// - Parameter memoryBytes: the size of the rows that the query could hold in memory. A run is half as large.
     init(by order: [SortKey], types: [DataType], memoryBytes: Int, on disk: ColdDisk) throws(QueryError) {
         self.order = order
         totalOrder = SortedRows.breakingTies(order, width: types.count)
@@ -61,7 +62,7 @@ final class DiskSort {
 
     /// Passes on all rows in order, a part at a time, for as long as `body` returns true.
     ///
-    /// - Parameter hold: is told how much memory the merge takes, and may end it.
+    /// - Parameter hold: is told how much memory the merge takes, and may return an error to end the merge.
     func merge(hold: (Int) -> QueryError?, _ body: (SortedRows) throws(QueryError) -> Bool) throws(QueryError) {
         // The copies of the last row so far are carried over, because the next part may have copies that cancel them.
         var carried: [Delta] = []

@@ -1,8 +1,11 @@
-/// Runs a ``QueryFragment``, the part of a query that is pushed down to where a relation's rows are kept, such as
-/// filters and partial aggregates. The caller feeds the rows in parts, and takes the results.
+/// A query such as `SELECT count(*) FROM orders WHERE paid` should not copy all orders to one place. So its filters,
+/// partial aggregates and top-n (the first rows of an order) are cut out as a ``QueryFragment``, which runs where the
+/// rows are kept. This class runs such a fragment, on a temporary ``Worker``.
+///
+/// A scan feeds the rows in parts with ``push(_:)``, may ``take()`` results in between, and ends with ``finish()``.
 package final class FragmentRunner {
     private let fragment: QueryFragment
-    /// The nodes that the worker runs, which are all except a top-n.
+    /// The fragment's operators that the worker runs. A final top-n is left out, because this class computes it.
     private let nodes: [GraphNode]
     private var worker: Worker?
     private let collector: RowCollector
@@ -16,7 +19,7 @@ package final class FragmentRunner {
     private var (keptCount, keptBytes): (Int, Int) = (0, 0)
     /// If the fragment ends in a top-n, this drops rows that cannot be among the first. It uses the top-n's columns.
     private var firstRows = RowPrefilter()
-    /// All rows that the fragment was given. They are kept only if the query is being analyzed.
+    /// All rows that the fragment was given. They are kept only for `EXPLAIN ANALYZE`.
     private var given: [Delta] = []
     private var givenBytes: Int = 0
     /// How many rows have reached the top-n, or the end.
@@ -113,7 +116,7 @@ package final class FragmentRunner {
         firstRows.last = top.orderBy.map { ($0, first.columns[$0.column].row(first.count - 1)) }
     }
 
-    /// The results that later rows cannot change. They are not given again.
+    /// Returns the results that later rows cannot change, and forgets them.
     package func take() -> [Delta] {
         if fragment.isAnalyzed == true {
             defer { (given, givenBytes) = ([], 0) }

@@ -1,5 +1,6 @@
-// An interval tree, which finds all items whose intervals contain a given value. `ProbeIndex` uses it to find the
-// queries whose ranges a changed row falls into.
+// An interval tree, which finds all items whose intervals contain a given value. When a row changes, `ProbeIndex` uses
+// the tree to find the subscribed queries whose ranges, such as `price BETWEEN 10 AND 20`, contain the row, without
+// testing every query.
 
 /// An interval of a column's values, including its bounds. Each bound is a column of one row, or nil for no bound.
 struct ValueInterval {
@@ -67,7 +68,7 @@ struct IntervalTree<Item: AnyObject> {
         root = Self.joined(Self.joined(before, IntervalNode(item, interval, priority: priority)), after)
     }
 
-    /// - Parameter interval: the one that the item was inserted with.
+    /// - Parameter interval: the interval with which the item was inserted.
     mutating func remove(_ item: Item, _ interval: ValueInterval) {
         let (before, rest) = Self.split(root) { $0.precedes(item, interval.low) }
         root = Self.joined(before, Self.split(rest) { $0.item === item }.after)

@@ -1,15 +1,18 @@
-/// Finds the joins of a query through which the rows of one relation determine which rows of another relation are
-/// needed.
+/// A query that joins a few orders with a large table of customers needs only the customers of these orders. This type
+/// finds such *links* in a query's joins: pairs of columns through which the rows of one relation determine which rows
+/// of another relation are needed.
 ///
-/// A join of a few rows with a large table can then fetch just their partners, by key or by index, instead of reading
-/// the whole table.
+/// The code that reads the relations asks it which relation to read next, and lets it narrow that relation's
+/// ``QueryFragment`` (the part of the query that runs where the rows are kept) to the values found so far. The partners
+/// can then be fetched by key or by index. The extensions at the end help to match integers of different widths.
 package struct JoinLinks: Sendable {
     private typealias ColumnReference = (relation: RelationID, column: Int)
 
     /// Pairs of scanned columns. A row of `target` matters only if some row of `source` has the same value.
     private var links: [(source: ColumnReference, target: ColumnReference)] = []
 
-    /// Set if the answer has a limit, and its order begins with these columns of one scan.
+    /// The relation whose first rows give the first rows of the answer. It is set if the answer has a limit, and its
+    /// order begins with these columns of that relation.
     package private(set) var leader: (relation: RelationID, order: [SortKey])?
 
     /// A relation with more rows than this is not used to narrow other relations.
@@ -19,7 +22,7 @@ package struct JoinLinks: Sendable {
 
     /// - Parameter plan: the rest of the plan, as ``QueryPlan/split(_:)`` returns it.
     package init(_ plan: QueryPlan) {
-        // The rows of a transaction are added later, so its relations may have more values.
+        // An open transaction's own rows are added later, so the values read here could be incomplete.
         guard plan.hidden == nil, plan.graph.nodes.count > 2 else { return }
         let nodes: [OperatorID: GraphNode] = Dictionary(plan.graph.nodes.map { ($0.id, $0) }) { first, _ in first }
         var readers: [OperatorID: Int] = [plan.output: 1]
@@ -96,7 +99,7 @@ package struct JoinLinks: Sendable {
         return narrowed
     }
 
-    /// The relations that say which values a column of this one must have.
+    /// Returns the relations whose rows determine which values of `column` are needed from the relation `id`.
     func sources(of column: Int, _ fragment: QueryFragment, of id: RelationID) -> [RelationID] {
         links.filter { $0.target.relation == id && fragment.source(of: $0.target.column) == column }
             .map(\.source.relation)

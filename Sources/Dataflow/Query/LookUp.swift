@@ -1,5 +1,6 @@
-/// A point read: a request for the row of a view with a given key. It is quicker than a query, because it needs no
-/// plan, and only the worker that owns the key. ``ViewPartitioning`` below helps to find that worker.
+/// A point read: a client's request for the one row of a view that has a given key, with the key's values still as
+/// text. It is quicker than a query, because it needs no plan, and involves only the worker thread that owns the key.
+/// ``ViewPartitioning`` below helps to find that worker.
 package struct LookUp: Sendable {
     package struct Value: Sendable {
         /// The name of the column, or nil for the key's column at the same position.
@@ -70,12 +71,13 @@ package struct ViewPartitioning {
 
     package func knows(_ node: OperatorID) -> Bool { places.types[node] != nil }
 
-    /// The hash that places the row whose columns `key` have these values. nil if it may lie anywhere.
+    /// Returns the hash that decides the vnode of the row whose columns `key` have these values, or nil if the key does
+    /// not tell where the row lies.
     package func hash(of node: OperatorID, key: [Int], _ values: [Column]) -> UInt64? {
         route(of: node, key: key).map { Self.hashes($0.map { values[$0] }, count: 1)[0] }
     }
 
-    /// The parts of the key that decide the vnode. nil if a row may lie anywhere.
+    /// Returns the *route*: the positions of the key's columns that decide the vnode. nil if a row may lie anywhere.
     package func route(of node: OperatorID, key: [Int]) -> [Int]? {
         if case .columns(let list) = places.place(of: node, column: key.firstIndex) { list } else { nil }
     }

@@ -1,5 +1,9 @@
-/// Finds the relations of a query in which a missing row, such as one that has failed, would make other rows of the
-/// answer wrong.
+/// When a view cannot compute a row, for example because of a division by zero, that row is missing from the view. A
+/// query that only lists the view's rows is then incomplete. But a query that counts the rows, or uses `NOT EXISTS` on
+/// them, gives a wrong answer.
+///
+/// This type finds the relations that a query uses in these two ways. Its callers use the result to refuse the query,
+/// or to add a notice, if such a relation has failed rows.
 package struct MissingRowEffects {
     /// The relations in which a missing row can let a wrong row through: the query shows rows that have no partner
     /// there, or tests an aggregate of them, as `HAVING` and `EXCEPT` do.

@@ -1,9 +1,11 @@
-/// Finds the queries whose answers a change to one relation can affect. Each such *reader* registers *probes*
-/// (``ShardProbe``), which describe the rows that it has asked for. The search takes no longer when many unaffected
-/// readers exist.
+/// Many clients may subscribe to queries over the same table, such as `WHERE owner = 7` and `WHERE owner = 8`. When a
+/// row changes, only the queries that have asked for that row need to be updated. This index, of one table or view,
+/// finds these queries, and the search takes no longer when many unaffected queries exist.
 ///
-/// A probe is found by the hash of the values that it names, and among probes with equal values by the bounds of one
-/// column.
+/// Each query, called a *reader*, registers *probes* (``ShardProbe``), which describe the rows that it has asked for.
+///
+/// A probe is found by the hash of the values that it demands by equality. Among probes with equal values, an interval
+/// tree finds it by its bounds for one further column.
 package final class ProbeIndex<Reader: AnyObject> {
     /// One probe of one reader. Give it back to ``ProbeIndex/remove(_:)`` before the reader is released.
     package final class ListedProbe {
@@ -38,7 +40,7 @@ package final class ProbeIndex<Reader: AnyObject> {
         package var relation: RelationID { probe.relation }
     }
 
-    /// The columns by which probes are found.
+    /// The columns by which probes are found: `listed` by the hash of their values, and `bounded` by an interval.
     fileprivate struct ProbeShape: Hashable {
         let listed: [Int]
         let bounded: Int?

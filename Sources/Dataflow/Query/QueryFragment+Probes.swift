@@ -1,5 +1,7 @@
-// Works out which rows of a relation a part of a query (a `QueryFragment`) depends on, and describes them as
-// `ShardProbe`s. The query's answer stays valid until a row changes that one of its probes covers.
+// A query that a client subscribes to must be updated when its rows change, but not when other rows of the same table
+// change. This file works out which rows a `QueryFragment`, the part of a query that reads one table or view, depends
+// on. It describes them as `ShardProbe`s, which are ranges of column values. The query's answer stays valid until a row
+// changes that one of its probes covers.
 
 extension QueryFragment {
     /// The most operands of an OR that get probes of their own. A longer OR is ignored, so its probe covers all rows
@@ -18,8 +20,8 @@ extension QueryFragment {
         }
     }
 
-    /// One fragment for each operand of an OR, if only the operands name values of columns, as in `owner = 1 OR guest =
-    /// 1`.
+    /// Splits the fragment into one fragment for each operand of an OR, if each operand fixes more columns than the
+    /// whole condition does, as in `owner = 1 OR guest = 1`. Otherwise the list has only this fragment.
     private var alternatives: [QueryFragment] {
         guard nodes.count > 1, case .filter(let condition) = nodes[1].kind else { return [self] }
         let all: [Expression] = if case .and(let operands) = condition { operands } else { [condition] }

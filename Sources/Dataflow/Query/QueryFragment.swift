@@ -1,10 +1,13 @@
-/// The part of a query that is pushed down to the workers that keep a relation's rows. It runs on all of them at once,
-/// so that only its results travel: the columns that are read, the sums of groups, or the first rows of an order.
-/// ``QueryPlan/split(_:)`` below cuts such fragments out of a plan.
+/// A query such as `SELECT count(*) FROM orders WHERE paid` should not copy all orders to one place. A *fragment* is
+/// the part of a query that is pushed down to the workers that keep the rows of one table or view. It runs on all of
+/// them at once, so that only its results travel: the columns that are read, the sums of groups, or the first rows of
+/// an order (a *top-n*).
+///
+/// ``QueryPlan/split(_:)`` below cuts fragments out of a plan, and ``FragmentRunner`` runs them.
 package struct QueryFragment: Hashable, Sendable, Codable {
     /// The scan, then nodes that each have one input: the node before. Only the last may be an aggregate or a top-n.
     package var nodes: [GraphNode]
-    /// Rows that the query does not see. nil for none.
+    /// The keys of committed rows that the query must not see, because its transaction has replaced them.
     package var hidden: HiddenKeys?
     /// If set, only the rows with these values count. The values are of a key, or of one column.
     package var wanted: HiddenKeys?
@@ -12,14 +15,14 @@ package struct QueryFragment: Hashable, Sendable, Codable {
     package var indexes: [[SortKey]]?
     /// Whether the fragment returns all rows that it has looked at, for `EXPLAIN ANALYZE`. nil means false.
     package var isAnalyzed: Bool?
-    /// Whether a shard returns only a sample, each row with the number of rows that it stands for. nil means false.
+    /// Whether each worker returns only a sample, each row with the number of rows that it stands for. nil means false.
     package var isSample: Bool?
-    /// See ``QueryPlan/shares``.
+    /// The roles whose limit of processor time the query counts against; see ``QueryPlan/shares``.
     package var shares: [RoleShare]?
-    /// If set, only the rows of these vnodes count.
+    /// If set, only the rows of these vnodes (ranges of key hashes) count.
     package var vnodes: VNodeRows?
 
-    /// The most rows for which each worker finds the first rows of an order itself.
+    /// The greatest limit for which a top-n is pushed down to the workers.
     static let topMax = 10_000
 
     /// Set if only the first rows of an order count.
@@ -44,7 +47,7 @@ package struct QueryFragment: Hashable, Sendable, Codable {
         return nil
     }
 
-    /// The columns of the relation that an order of the fragment's rows begins with.
+    /// Translates the leading keys of an order of the fragment's results into columns of the relation.
     package func sources(of order: [SortKey]) -> [SortKey] {
         var finder: RangeFinder = RangeFinder(types: nodes[0].types)
         for case .project(let expressions) in nodes.map(\.kind) { finder.project(expressions) }
@@ -159,7 +162,7 @@ extension QueryPlan {
         return (fragments, rest)
     }
 
-    /// The first rows of an order, if the node's readers or the answer need no others.
+    /// Returns a top-n for the node's rows, if its readers or the answer need only the first rows of an order.
     private func top(behind node: GraphNode, _ readers: [GraphNode]) -> OperatorKind.TopN? {
         var wanted: (order: [SortKey], count: Int)?
         if node.id == output, let limit, limit <= QueryFragment.topMax - offset {

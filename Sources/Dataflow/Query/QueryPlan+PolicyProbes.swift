@@ -1,7 +1,11 @@
-// Narrows down which rows a query depends on when it has a row policy such as `owner = current_user OR project IN
-// (SELECT …)`. The result is a list of `ShardProbe`s, so that changes to other rows need not concern the query. The
-// plan joins the sub-query's rows with a left join, and then tests the joined columns. So a row passes only if it has a
-// partner there, or if the test holds with NULL in these columns.
+// A query that a client subscribes to should be updated only when rows change that the client may see. With a row
+// policy such as `owner = current_user OR project IN (SELECT …)`, these rows are not evident from the query's filter.
+// This file derives them for `RowByRowQuery`, as a list of `ShardProbe`s, which describe rows by ranges of column
+// values.
+//
+// The plan attaches the sub-query's rows with a left join, and then tests the joined columns. So a row passes only if
+// it has a partner in the sub-query, or if the test holds with NULL in the joined columns. Each case gets its own
+// probes.
 
 extension QueryPlan {
     /// Returns the probes of `relation`, or nil unless the plan begins with such left joins.
@@ -57,7 +61,7 @@ extension QueryPlan {
 }
 
 extension Expression {
-    /// The operands of its ANDs, without the operands of ORs that are never true.
+    /// Splits the condition at its ANDs, and removes from its ORs the operands that are never true.
     fileprivate var possibleConjuncts: [Expression] {
         guard mayBeTrue else { return [.literal(.boolean(false), type: .boolean)] }
         switch self {

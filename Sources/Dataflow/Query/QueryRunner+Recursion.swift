@@ -24,7 +24,8 @@ struct RecursionRounds {
         first = (plan, limit)
     }
 
-    /// Takes the rows of the base or of a step. Returns those that the next step reads, or nil if there is to be none.
+    /// Takes the rows of the base or of a step. Returns the new rows, which the next step reads, or nil if the
+    /// recursion is finished.
     mutating func add(_ rows: [Delta], _ isCancelled: () -> Bool) throws(QueryError) -> [Delta]? {
         let newest: [Delta] = rows.map(unseen).filter { $0.count > 0 }.map { batch in
             defer { count += batch.count }

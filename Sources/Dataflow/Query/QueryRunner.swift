@@ -52,10 +52,13 @@ package struct QueryRunner {
     /// Gives further rows of a relation, and may wait for them. nil after the last.
     package typealias MoreRows = (RelationID) throws(QueryError) -> [Delta]?
 
-    /// `scans` and `more` have the rows of each relation that the plan scans, all of one epoch. A row error becomes the
-    /// query's error. `hold` is told how much memory the query takes, and may end it. `observe` gets the statistics of
-    /// the operators, timed by `clock` in nanoseconds. However the query ends, it keeps no memory. With a `disk`, an
-    /// answer that `hold` refuses is sorted there.
+    /// Runs a plan, and returns its answer.
+    ///
+    /// `scans` and `more` supply the rows of each relation that the plan scans, all as of the same moment (epoch). The
+    /// error of a failed row becomes the query's error. `hold` is told how much memory the query takes, and may return
+    /// an error to end the query. With a `disk`, an answer for which `hold` refuses memory is sorted there. `observe`
+    /// gets the statistics of the operators, timed by `clock` in nanoseconds. However the query ends, it keeps no
+    /// memory.
     package static func run(
         _ plan: QueryPlan, scans: [RelationID: [Delta]], more: MoreRows? = nil, disk: ColdDisk? = nil,
         hold: (Int) -> QueryError? = { tooMuchMemory($0, limit: memoryMax) },

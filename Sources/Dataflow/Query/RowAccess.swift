@@ -103,11 +103,11 @@ package struct RowAccess: Sendable {
     }
 }
 
-/// Whether a shard has an index in the order of its key.
+/// Whether a shard has, or could build, an index in the order of its key.
 package enum KeyOrderIndex: Sendable {
     case kept
-    /// The shard would build one for a range of keys. It would not for a query that only wants the first rows, because
-    /// each preview of a large relation is such a query.
+    /// The shard would build the index for a query that reads a range of keys. It would not build it for a query that
+    /// only wants the first rows, because each preview of a large relation is such a query.
     case possible
     /// The rows are on disk, or there is no room for indexes.
     case impossible
@@ -178,7 +178,7 @@ package struct IndexScan: Sendable {
         return RowIndex.End(values: fixed + values, isStrict: bound.isStrict && values.count == fields.count)
     }
 
-    /// Whether it leaves out no row, and only gives the query's order.
+    /// Whether the scan leaves out no row, and only gives the query's order.
     package var onlyOrders: Bool { fixed.isEmpty && range == nil && search == nil }
 
     fileprivate var worth: Int {
@@ -187,8 +187,8 @@ package struct IndexScan: Sendable {
         return 8 * fixed.count + (range?.values == nil ? 2 * ends : 7) + (ordering > 0 ? 3 : 0)
     }
 
-    /// The slots of at least the first `count` rows of the query's order, or of all rows if the index does not give
-    /// that order. nil if they are too many.
+    /// Returns the slots (row numbers) of at least the first `count` rows of the query's order, or of all rows if the
+    /// index does not give that order. Returns nil if there are more than `most`.
     package func slots(of index: RowIndex, for access: RowAccess, first count: Int, most: Int = rowsMax) -> (
         slots: [Int32], isAll: Bool
     )? {

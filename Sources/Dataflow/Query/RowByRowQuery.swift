@@ -1,7 +1,9 @@
-/// A query that can be kept up to date without any state, because each of its rows comes from one row of a relation,
-/// once the results of its sub-queries are known. Filters, projections and most row policies are of this kind.
+/// When a client subscribes to a query, the node must send it each change of the answer. Running the query again after
+/// every change is expensive. But if each row of the answer comes from one row of one relation, the query can be
+/// applied to the relation's changes alone, which gives the changes of the answer without keeping any state.
 ///
-/// Applied to the changes of that relation, the query gives the changes of its own answer.
+/// This type recognises such queries, and applies them. Filters, projections and most row policies are of this kind.
+/// Sub-queries are cut off as *parts*, whose results the caller computes and stores in ``known``.
 package struct RowByRowQuery: Sendable {
     package let relation: RelationID
     /// The sub-queries, such as those of policies, under the names by which ``known`` has their rows.
@@ -38,7 +40,8 @@ package struct RowByRowQuery: Sendable {
             }
             reached.insert(node.id)
         }
-        // A part would not know that an expectation holds a plain view in it.
+        // A part, run as a query of its own, would not know that a violated expectation (a rule of data quality) holds
+        // back a plain view inside it.
         let partsFit = parts.isEmpty || whole.inlined == nil && parts.values.allSatisfy { $0.plan.namesValues }
         guard reached.contains(plan.output), !plan.readsClock, allowsAnyPart || partsFit else { return nil }
         plan.orderBy = []
@@ -57,7 +60,7 @@ package struct RowByRowQuery: Sendable {
         }.map { Array($0.prefix(plan.columns.count)) }
     }
 
-    /// Whether it shows all rows of the relation, with their first columns in their order.
+    /// Whether the query shows all rows of the relation, with the relation's first columns unchanged and in order.
     package var isWhole: Bool { chosen == Array(plan.columns.indices) }
 
     package var types: [DataType] { plan.columns.map(\.type) }
@@ -116,7 +119,8 @@ extension QueryPlan {
     /// A part of a plan that can run as a query of its own.
     package typealias Part = (plan: QueryPlan, relations: [RelationID])
 
-    /// Cuts off the largest parts that do not read `given`. The rest scans the rows of each by its name.
+    /// Cuts off the largest parts of the plan that do not read `given`. In the remaining plan, a scan of a made-up name
+    /// stands for each part.
     fileprivate func cut(around given: RelationID) -> (rest: QueryPlan, parts: [RelationID: Part]) {
         var read: [OperatorID: Set<RelationID>] = [:]
         for node in graph.nodes {
@@ -140,7 +144,7 @@ extension QueryPlan {
         return (rest, parts)
     }
 
-    /// Whether it reads any relation by the values of a column.
+    /// Whether the plan restricts a column of any relation to a list of values.
     fileprivate var namesValues: Bool {
         split { _ in true }.fragments.values.contains {
             RowAccess($0, key: []).ranges.values.contains { $0.values != nil }

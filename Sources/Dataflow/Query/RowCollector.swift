@@ -6,11 +6,12 @@ final class RowCollector: OutputProvider, RowOutput {
     private(set) var bytes = 0
     var error: QueryError?
     private let types: [DataType]
-    /// At this number of rows, rows that cancel each other are removed. It is a multiple of the rows left the last
-    /// time.
+    /// When this many rows are collected, insertions and retractions that cancel each other are removed. The number is
+    /// at least twice the rows that were left the last time.
     private var consolidatesAt = 1 << 20
 
-    /// Whether a failed row may still be retracted. An outer join shows a row alone until its partner arrives.
+    /// Whether the error of a failed row may still be retracted. For example, an outer join emits a row with NULLs
+    /// until its partner arrives, and only that temporary row may fail.
     var takesErrorsBack: Bool = false
     /// The errors that may still be retracted, by the bytes of code and message, with their weights and their order of
     /// arrival.

@@ -3,8 +3,8 @@ internal import Synchronization
 
 /// A temporary file of row batches, for a query whose sort or answer exceeds memory. The file has no name.
 ///
-/// These files do not count against the budget of state, so no query can stop a view. Together they take at most half
-/// of the disk's spare room. One thread appends, and any thread may read afterwards.
+/// These files do not count against the disk budget of the views' state, so no query can stop a view. Together they
+/// take at most half of the disk's spare room. One thread appends, and any thread may read afterwards.
 package final class RowFile: Sendable {
     private let descriptor: Int32
     private let disk: ColdDisk

@@ -3,7 +3,8 @@
 package struct RowPrefilter: Sendable {
     /// The ranges to test, with the cheapest and narrowest first.
     private var ranges: [(column: Int, range: ColumnRange)] = []
-    /// If only the first rows of an order count, the sort keys of the last such row so far, as far as they are columns.
+    /// For `ORDER BY … LIMIT n`, the sort keys of the n-th best row so far, as far as these keys are plain columns.
+    /// Rows that sort after it are dropped.
     var last: [(key: SortKey, value: Column)] = []
 
     package init() {}

@@ -1,6 +1,8 @@
-/// Describes the rows of one relation that a run of a query has asked for, whether or not it found any.
+/// A query that a client subscribes to needs an update only if a row changes that the query has asked for. A *probe*
+/// describes such rows of one table or view, by ranges of column values, whether or not the query has found any. For
+/// example, `WHERE owner = 7` gives a probe that covers all rows with that owner.
 ///
-/// The query gives the same answer at a later epoch unless a row was inserted or removed that one of its probes covers
+/// The query's answer stays the same until a row is inserted or removed that one of its probes covers
 /// (``covers(_:row:)``).
 package struct ShardProbe: Sendable {
     package let relation: RelationID
@@ -39,7 +41,7 @@ package struct ShardProbe: Sendable {
 }
 
 extension ColumnRange {
-    /// Whether a row's value meets all that is known of its column.
+    /// Whether a row's value lies within the range's bounds, and is in its list of values if it has one.
     package func contains(_ column: Column, row: Int) -> Bool {
         guard !column.isNull(row) else { return false }
         if let low, RowOrder.compareValues(column, row, low.value, 0) < (low.isStrict ? 1 : 0) { return false }

@@ -44,8 +44,8 @@ package struct SortedRows {
         self.order = order
     }
 
-    /// The memory of a key's column. Comparing through it takes no reference to the column, which would cost more than
-    /// the comparison.
+    /// Raw pointers to the values of one sort key's column. Comparing through them avoids retaining the column, which
+    /// would cost more than the comparison.
     private struct KeyValues {
         private enum Layout { case int32, int64, text, other }
 
@@ -54,7 +54,7 @@ package struct SortedRows {
         private let values: UnsafeRawPointer
         private let bytes: UnsafeRawPointer
 
-        /// The column must outlive it.
+        /// The column must outlive this value.
         init(_ key: SortKey, of column: Column) {
             self.key = key
             layout =
@@ -95,9 +95,9 @@ package struct SortedRows {
         }
     }
 
-    /// For each row, `width` numbers that sort as its first keys do, and are quicker to compare. They stand for the
-    /// keys up to the first one that has a NULL, or other values than whole numbers and times. The order of arrival has
-    /// only such keys.
+    /// Returns `width` numbers for each row, which sort as the row's first sort keys do, and are quicker to compare.
+    /// The numbers stand for the keys before the first key that has a NULL, or is neither an integer nor a time. An
+    /// order by the records' arrival has only such keys.
     private static func ranks(of columns: [Column], by keys: ArraySlice<SortKey>) -> (ranks: [Int64], width: Int) {
         let plain: ArraySlice<SortKey> = keys.prefix {
             columns[$0.column].validity == nil && [.int32, .int64].contains(columns[$0.column].type.storage)

@@ -1,6 +1,8 @@
-/// Splits a query's aggregate into two steps. The rows are first grouped where they are kept, and the query then merges
-/// these partial groups.
+/// Splits a query's aggregate into two steps, so that a large table's rows need not travel to one place. Each worker
+/// first groups the rows that it keeps, and the query then merges these partial groups. For example, `count(*)` becomes
+/// a sum of counts, and `avg(x)` becomes a sum of sums divided by a sum of counts.
 struct SplitAggregate {
+    /// The first step, which runs where the rows are kept.
     let partial: GraphNode
     /// The nodes that read the groups of ``partial``. The last node replaces the whole aggregate.
     let final: [GraphNode]

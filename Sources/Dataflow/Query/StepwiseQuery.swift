@@ -1,10 +1,14 @@
-/// Saves a query from reading whole relations, by fetching the few rows that it needs in several steps, all as of one
-/// epoch. That helps in three cases: the rounds of a recursion, a join that reads the first rows of an order until its
-/// page is full, and a relation that is used twice with different conditions.
+/// A query normally reads each of its relations once, and so must read all rows that it might need. In three cases, it
+/// is far cheaper to fetch a few rows in several steps: for the rounds of `WITH RECURSIVE`; for a join with
+/// `ORDER BY … LIMIT`, which can read the first rows of the order until its page is full; and for a relation that is
+/// used twice with different conditions.
 ///
-/// It gives up if the rows are many, or if anything fails. The query then runs in the ordinary way.
+/// This type recognises these cases, and fetches the rows, all as of one epoch (the same state of the data). Its caller
+/// then runs the rest of the plan over these rows. It gives up if the rows are many, or if anything fails, and the
+/// query then runs in the ordinary way.
 package struct StepwiseQuery: Sendable {
-    /// Runs a fragment over all rows of a relation, and returns its results, or nil after an error.
+    /// Runs a fragment, the part of a query that is pushed down to a relation's rows. Returns its results, or nil after
+    /// an error.
     package typealias Fetch = @Sendable (RelationID, QueryFragment) async -> [Delta]?
     /// The part of the query that remains to be run, and the rows of its scans.
     package typealias Rest = (plan: QueryPlan, rows: [RelationID: [Delta]])
@@ -29,7 +33,7 @@ package struct StepwiseQuery: Sendable {
             links = JoinLinks(rest)
         }
 
-        /// Whether a key or an index finds its rows by their values.
+        /// Whether a key or an index finds the rows of this scan by their values.
         func isLookedUp(_ id: RelationID) -> Bool {
             switch fragments[id].map({ RowAccess($0, key: relations[id]?.key ?? []).path }) {
             case .keys, .nothing: true
@@ -66,7 +70,8 @@ package struct StepwiseQuery: Sendable {
     private let main: Split
 
     private static let bytesMax: Int = 16 << 20
-    /// A run is given up after this many checks for cancellation, because it does not have a thread of its own.
+    /// A run of operators is given up after this many checks for cancellation, because it does not have a thread of its
+    /// own and must stay short.
     private static let looksMax: Int = 256
 
     /// Returns nil if there is nothing to gain. All relations that the query scans must be kept in shards.
@@ -100,7 +105,7 @@ package struct StepwiseQuery: Sendable {
         }
         guard var rows: [RelationID: [Delta]] = await rowsOfScans(fetch) else { return nil }
         guard query.isAnalyzed == true else { return (main.rest, rows) }
-        // All operators run in one place, over the rows that the last step has looked at.
+        // For `EXPLAIN ANALYZE`, all operators run in one place, over the rows that the last step has looked at.
         for (id, relation) in main.relations {
             guard var fragment: QueryFragment = asked[.scan(relation: id)] else { return nil }
             fragment.isAnalyzed = true

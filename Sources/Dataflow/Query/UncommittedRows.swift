@@ -6,8 +6,8 @@ package struct UncommittedRows: Sendable {
     /// The changes in order, with the columns ``TableSchema/sourceColumns``. In a table with a key, a row replaces the
     /// row of its key, and a row of weight −1 removes it.
     package var changes: [Delta]
-    /// No committed row counts, because the transaction has created or emptied the table. Then the node need not know
-    /// the table.
+    /// Whether no committed row counts, because the transaction has created or emptied the table. The node then need
+    /// not know the table.
     package var replacesAll: Bool
 
     package init(_ table: TableSchema, changes: [Delta] = [], replacesAll: Bool = false) {
@@ -51,7 +51,8 @@ extension UncommittedRows {
         return resolved
     }
 
-    /// A table's rows as the transaction sees them. With a fragment, `committed` and the result are its results.
+    /// Returns a table's rows as the transaction sees them. With a fragment (the part of a query that is pushed down to
+    /// the table), `committed` and the returned rows are the fragment's results.
     package static func adding(
         _ own: Resolved, to committed: [Delta], _ fragment: QueryFragment?
     ) throws(QueryError) -> [Delta] {

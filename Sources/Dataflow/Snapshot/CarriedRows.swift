@@ -1,5 +1,9 @@
-/// Carries the rows of a table's previous version from a snapshot into the table's new version, and converts them to
-/// the new columns.
+/// When a user changes a table with a primary key, the table gets a new version, which normally reads its records from
+/// the log again. If the log no longer has these records, the rows must come from a snapshot of the previous version.
+/// This type carries them over, on one worker.
+///
+/// The code that restores the snapshot first loads the old rows into ``table``. ``handOver()`` then converts them to
+/// the new columns, and gives them to the new version's operator.
 package struct CarriedRows {
     private let former: UpsertOperator
     private let successor: UpsertOperator
@@ -8,7 +12,8 @@ package struct CarriedRows {
     /// The table that receives the previous version's rows from the snapshot.
     package let table: StateTable
 
-    /// Whether the key has other types now. A row of any former worker may then belong to this worker.
+    /// Whether the key's types have changed. Keys then hash differently, so a row that any worker has saved may now
+    /// belong to this worker.
     package var moves: Bool { plan.key.map { plan.types[$0] } != successor.keys.encoder.types }
 
     /// nil if the worker has no such upsert operator.
@@ -23,8 +28,8 @@ package struct CarriedRows {
         self.table = table
     }
 
-    /// Converts what ``table`` has got.
-    /// - Throws: if a row does not fit the new version. None is left out.
+    /// Converts the rows that ``table`` has received, and gives them to the new version.
+    /// - Throws: if a row does not fit the new version. No row is silently left out.
     package func handOver() throws(StateError) {
         let values: [CompiledExpression]
         do throws(GraphError) {

@@ -3,7 +3,8 @@
 /// Snapshots leave the rows of such a view out, which halves their size. A restart computes the rows again while it
 /// reads the state of that operator.
 ///
-/// What counts as derived is part of the snapshots' format: later releases may add cases, but must not take any away.
+/// What counts as derived is part of the snapshots' format: later versions of Dataprism may add cases, but must not
+/// take any away.
 package struct DerivedView {
     package let id: RelationID
     /// The operator that the view is derived from. `source` is the name of that operator's table.
@@ -14,8 +15,9 @@ package struct DerivedView {
     /// Whether no filter lies in between, so that each group without an error has a row in the view.
     fileprivate let keepsAll: Bool
 
-    /// From now on, `table` gets the view's rows for all state that the operator reads, by way of `thread`. Unless the
-    /// table `isInherited`, it also gets the rows that the operator shows now.
+    /// From now on, whenever the source operator loads state, `thread` adds the resulting rows of the view to `table`.
+    /// Unless `table` `isInherited` (taken over in memory, with its rows), it also gets the rows that the operator has
+    /// now.
     fileprivate func fill(_ table: StateTable, isInherited: Bool, on thread: SecondThread) {
         let aggregate = keepsAll && !isInherited ? origin as? AggregateOperator : nil
         func put(_ rows: Delta) {
@@ -40,8 +42,9 @@ package struct DerivedView {
 }
 
 extension Worker {
-    /// The views that may take over a former worker's rows, once the operators have taken over these tables. The others
-    /// get all their rows from an operator that is read anew.
+    /// During a recovery, returns the views that may take over the rows that a former worker has in memory. `inherited`
+    /// names the operators' tables that were taken over. All other views get their rows from an operator that is read
+    /// from the snapshot.
     package func successors(after inherited: Set<String>) -> [RelationID: StatePlacement] {
         let filled = Set(derivedViews.filter { !inherited.contains($0.source) }.map(\.id))
         return outputPlaces.filter { !filled.contains($0.key) }
@@ -68,8 +71,9 @@ extension Worker {
         try load()
     }
 
-    /// Read it between two epochs. It lists only views whose rows are placed by their columns, because no move puts an
-    /// exchange before these.
+    /// The worker's derived views. Read this between two epochs (steps of the pipeline). It lists only views whose rows
+    /// are assigned to workers by their columns, because rebalancing never inserts an exchange of rows before such a
+    /// view.
     package var derivedViews: [DerivedView] {
         let places: RowDistribution = places
         return order.compactMap { id in

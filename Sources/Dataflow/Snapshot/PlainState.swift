@@ -1,5 +1,8 @@
-/// Describes an array of state with a fixed number of words for each slot, so that snapshots can copy it directly. The
-/// bytes are the same as those of ``StateBytes``, but copying array by array is several times faster.
+/// A fast path for saving and restoring simple operator state, such as the counts and sums of an aggregate's groups.
+/// Such state lies in arrays with a fixed number of 64-bit words for each *slot* (the number of a group's key).
+///
+/// This type describes one such array, and copies several arrays to and from a `bytea` column of a snapshot. The bytes
+/// are the same as ``StateBytes`` writes slot by slot, but copying array by array is several times faster.
 struct PlainState {
     let base: UnsafeMutableRawPointer
     /// The size of a slot's state in bytes, which is a multiple of 8.

@@ -1,8 +1,11 @@
-/// Carries the state of an operator or a view from a snapshot of its previous version into the new version, so that a
-/// changed view need not replay the log.
+/// When a user changes a view, for example by adding a column or an aggregate call, the new version would normally
+/// replay the whole log. Often its state can instead be converted from a snapshot of the previous version. This file
+/// carries out the steps of such a ``StateConversion`` on one worker: it converts an aggregate's groups, converts
+/// stored rows, or refills an operator with the rows of an upstream operator.
 ///
-/// The snapshot is loaded into a copy of the former operator first, because only that operator can tell which rows of
-/// older files still count.
+/// This struct is a prepared conversion. The caller loads the snapshot into ``tables``, and then calls ``handOver``.
+/// The tables belong to a copy of the former operator, because snapshots are incremental, and only that operator can
+/// tell which rows of older files still count.
 package struct PreviousState {
     /// The tables that take the snapshot's rows.
     package let tables: [StateTable]
@@ -33,7 +36,8 @@ extension Worker {
         }
     }
 
-    /// For ``StateConversion/Step/rows(_:port:values:placedBy:)``.
+    /// Prepares to convert the stored rows of a former operator or view; see
+    /// ``StateConversion/Step/rows(_:port:values:placedBy:)``.
     ///
     /// - Parameters:
     ///   - target: the table of the new operator or view.
@@ -57,7 +61,7 @@ extension Worker {
             owner = operation
             table.name = "\(former.node.id.rawValue).\(port)"
         }
-        // Rows that are placed by all their columns get another worker with each new column.
+        // If rows are assigned to workers by the hash of all their columns, a new column moves them to other workers.
         let isSpread: Bool = nodes[Self.exchangeID(before: id, port)] != nil
         table.place = (placedBy ?? (isSpread ? Array(types.indices) : nil)).map(StatePlacement.columns) ?? target.place
         if placedBy == nil, !isSpread, case .columns = target.place {
@@ -143,7 +147,7 @@ extension Worker {
 }
 
 extension StateTable {
-    /// false if the table finds its rows elsewhere, or if a restore computes them.
+    /// Whether the table must be given its rows. False if it looks them up elsewhere, or if a restore computes them.
     package var needsRows: Bool { lookup == nil && !isDerived }
 
     /// Passes on all its rows, until `body` fails.
@@ -158,8 +162,8 @@ extension StateTable {
 }
 
 extension [GraphNode] {
-    /// The columns whose vnode says which worker has a row of this node. nil if there are none. All nodes that feed it
-    /// must be here.
+    /// Returns the columns whose hash says which worker has a row of this node, or nil if there are none. The array
+    /// must include all nodes that feed the node.
     package func columnsThatPlace(rowsOf id: OperatorID) -> [Int]? {
         var places = RowDistribution()
         for node in self { places.add(node) }

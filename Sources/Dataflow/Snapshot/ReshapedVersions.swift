@@ -1,6 +1,9 @@
-/// Restores the state of a ``VersionsOperator``, which tracks the history of a table's rows for temporal joins, after
-/// the table's columns have changed. The snapshot has the state of the *equivalent*, the same operator over the table's
-/// former version. This type loads that state and maps its rows to the new columns.
+/// A temporal join matches each event with the row that a table had at the event's time. A ``VersionsOperator`` keeps
+/// the history of the table's rows for that. When a user adds, drops or reorders the table's columns, the history must
+/// survive, but a snapshot still has it in the former columns.
+///
+/// This type restores the history from such a snapshot. The caller loads the state of the *equivalent*, the same
+/// operator over the table's former version, into ``table``. ``handOver()`` then maps the rows to the new columns.
 package struct ReshapedVersions {
     private let plan: EquivalenceTerms.Reshaping
     private let successor: StateTable

@@ -1,8 +1,12 @@
-/// Records which rows of a table's large keys have changed since the last snapshot, so that the next snapshot writes
-/// only these rows instead of all rows of the keys.
+/// An incremental snapshot normally writes all rows of each key that has changed. For a *large* key, such as a join key
+/// with a million rows, that is wasteful if only one row has changed. This journal records the changed rows of an
+/// operator's large keys, so that the next snapshot writes only these rows.
 ///
-/// A key can enter the journal only while the snapshots hold its current state. Any other key is marked as changed in
-/// its ``KeyTable``.
+/// A key can enter the journal only while earlier snapshots hold its current state. Any other key is marked as changed
+/// in its ``KeyTable``, where a key's number is called its *slot*, and is written whole.
+///
+/// The journal has a second use. If an operator on disk (``ColdOperator``) keeps its large keys in memory too, the
+/// journal passes all their changes to ``copy``, which writes them to disk.
 final class RowJournal {
     /// Rows of one list of the ``StateTable``, with the slot of each one's key.
     typealias Changes = (list: Int, rows: Delta, slots: [Int32])
@@ -15,7 +19,7 @@ final class RowJournal {
     /// Receives the changes that are copied to disk. It is set except while rows are loaded from the disk.
     var copy: ((_ list: Int, Delta) -> Void)?
     private var changes: [Changes] = []
-    /// The gathered rows of each list.
+    /// For each list, the small changes that are being gathered into one batch.
     private var gathered: [Gathered?] = []
     /// A bit for each slot whose key is in the journal.
     private var slots: [UInt64] = []
@@ -27,7 +31,7 @@ final class RowJournal {
     /// If the journal has more bytes than this, or half as many rows as the state, the keys are written whole.
     private static var bytesMax: Int { 16 << 20 }
 
-    /// Copies of small changes. Keeping their batches would take the worker's buffers away.
+    /// Copies of small changes. Keeping the original batches would keep the worker from reusing their buffers.
     private final class Gathered {
         let columns: [ColumnBuilder]
         var weights: [Int64] = []

@@ -6,7 +6,7 @@ package final class SecondThread {
     private var thread: SystemThread?
     private var waiting: [() -> Void] = []
     private var waitingBytes = 0
-    /// Jobs are started once they hold this many bytes together. The jobs before them must finish first.
+    /// Waiting jobs are started once they hold this many bytes together, and after the earlier jobs have finished.
     private static let waitingBytesMax = 1 << 20
 
     package init() {}

@@ -1,9 +1,12 @@
-/// Restores one worker's state from the files of a snapshot, which any number of former workers may have written.
+/// Restores one worker's state from the files of a snapshot, as when a node starts or recovers. The cluster may have
+/// had a different number of workers when the snapshot was written, so the loader picks this worker's rows from the
+/// files of the *former workers*. Keys are assigned to workers by *vnode*, a range of key hashes, and each table's
+/// ``StatePlacement`` says how to find a row's vnode.
 ///
-/// Snapshots are incremental, so each former worker has several files. The loader reads one former worker after the
-/// other, each from its newest file on. A key that a newer file has, or says is gone, is skipped in older files.
-/// Changed rows of large keys wait until all files are read. ``StatePlacement`` says whether a row belongs to this
-/// worker.
+/// Snapshots are incremental, so each former worker has several files. The caller passes one former worker's files
+/// after the other's, each from the newest file on. A key that a newer file has, or says is gone, is skipped in older
+/// files. For keys with many rows, a file may have only the changed rows, which are applied once all older files are
+/// read.
 package final class StateLoader {
     private let worker: Int
     private let workerCount: Int
@@ -22,8 +25,9 @@ package final class StateLoader {
     /// A table, and what has been read of it.
     private final class Entry {
         let table: StateTable
-        /// Keys with a mark from `first` on come from this former worker's files, and those below `current` from newer
-        /// files.
+        /// Each loaded key gets a *mark*, a counter that grows with each file. Keys with a mark from `first` on come
+        /// from this former worker's files. If the mark is also below `current`, they come from a newer file than the
+        /// present file.
         var (first, current) = (UInt32(0), UInt32(0))
         /// The keys that newer files say are gone. `goneHere` has the keys that this file says are gone.
         var gone: KeyTable?
@@ -42,7 +46,7 @@ package final class StateLoader {
         var placed: KeyEncoder?
         /// The number of the table's keys when this file began.
         var keysBefore = 0
-        /// The vnodes that the table lacks, if it has the others already.
+        /// If the table was rolled back in memory, the vnodes that it still lacks.
         var missing: [Bool]?
         /// Whether all rows of a key go to the same worker.
         let isPlacedByKey: Bool
@@ -127,8 +131,8 @@ package final class StateLoader {
         for table in tables where table.lookup == nil { entries[table.name] = Entry(table) }
     }
 
-    /// Names the tables that `undo` has taken back to the snapshot. They need only the vnodes that their worker did not
-    /// have.
+    /// Names the tables that `undo` has rolled back to the snapshot in memory. These tables load only the vnodes that
+    /// their worker did not have before.
     package func skip(_ names: Set<String>, restoredBy undo: StateUndo) {
         let missing = zip(owners, undo.held).map { $0 == Int32(worker) && !$1 }
         for name in names { entries[name]?.missing = missing }
@@ -160,7 +164,7 @@ package final class StateLoader {
     /// Reserves room because the file has `times` as many rows for a table as were read so far. Growing step by step
     /// would take longer.
     package func expect(times: Int, of table: String) {
-        // Where a key has many rows, the first ones may have brought all keys.
+        // If keys can have many rows, the first rows may already have brought all keys, so nothing is reserved.
         guard let entry = entries[table], let keys = entry.table.keys, entry.table.store == nil else { return }
         keys.reserve(entry.keysBefore + (keys.count - entry.keysBefore) * times)
     }
@@ -182,7 +186,9 @@ package final class StateLoader {
         }
     }
 
-    /// - Throws: if the rows are not the table's. Then nothing that was taken is of use.
+    /// Loads the part of a block that belongs to this worker.
+    ///
+    /// - Throws: if the rows do not fit their table. All state that was loaded must then be discarded.
     package func take(_ stored: StateBlock) throws(StateError) {
         var block: StateBlock = stored
         if let origins {

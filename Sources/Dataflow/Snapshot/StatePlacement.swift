@@ -1,5 +1,10 @@
-/// Says which worker restores a row of a snapshot. The row must end up on the worker to which later rows with the same
-/// key will be sent.
+/// A snapshot may be restored by a different number of workers than wrote it. Each saved row must then end up on the
+/// worker to which later rows with the same key will be sent. This enum says how to find that worker for the rows of
+/// one table of state. Keys are assigned to workers by *vnode*, a range of key hashes, and an *exchange* is the
+/// operator that sends each row to the owner of its vnode.
+///
+/// ``RowDistribution`` below derives the placement from the graph of operators. ``StateMove`` finds the operators whose
+/// rows have no usable placement.
 package enum StatePlacement: Sendable, Equatable {
     /// The row goes to the owner of the vnode (hash range) of these columns, as in an exchange by them. Without
     /// columns, it goes to the owner of the empty key.
@@ -133,11 +138,11 @@ package struct StateMove: Sendable, Equatable {
     /// The nodes that keep rows which may be retracted, although nothing says on which worker the rows lie. Each gets
     /// an exchange by all columns in front of it, which from then on places its rows by their contents.
     package private(set) var spread: Set<OperatorID> = []
-    /// The nodes whose state cannot move. The relations that read them must begin anew.
+    /// The nodes whose state cannot move. The relations that read them must be computed again.
     package private(set) var bound: Set<OperatorID> = []
 
-    /// Whether spreading one of these nodes moves the rows that another one gets. The changes of sinks may lie
-    /// anywhere.
+    /// Whether one of these nodes lies downstream of another, so that spreading the upstream node moves the rows that
+    /// the other node gets. Sinks do not count, because their changes may lie on any worker.
     package static func isNested(_ spread: Set<OperatorID>, in nodes: [GraphNode]) -> Bool {
         var behind: Set<OperatorID> = []
         for node in nodes where !node.kind.isExchange {
@@ -149,7 +154,7 @@ package struct StateMove: Sendable, Equatable {
         return false
     }
 
-    /// Whether the rows of these nodes say which vnode they are of.
+    /// Whether the vnode of each row of these nodes can be told from the row's columns.
     package static func namesVNodes(_ ids: [OperatorID], in nodes: [GraphNode]) -> Bool {
         var places = RowDistribution()
         for node in ids.isEmpty ? [] : nodes { places.add(node) }

@@ -1,12 +1,15 @@
-/// Writes the state that a worker's tables had at one barrier (the end of an epoch) into a snapshot, without stopping
-/// the worker.
+/// Writes one worker's state into a snapshot, from which a restarted node continues without replaying the whole log.
+/// The snapshot must show the state at one *barrier*, the end of an epoch (a step of the pipeline), but the worker must
+/// not stop while it is written. The state comes as ``StateTable``s, and normally only the keys that have changed since
+/// the last snapshot are written.
 ///
 /// The worker creates this object between two epochs, and then calls ``advance(isBusy:)`` on its own thread until that
 /// returns false. The tables go on changing meanwhile. A key that is about to change is written first
 /// (``KeyTable/willChange(_:)``), so every written row is as it was at the barrier.
 ///
-/// The other keys are written table by table, in runs of neighbouring slots that fit into the CPU's cache. Each run is
-/// sorted into *bands* of neighbouring vnodes (hash ranges), so that a reader can skip the vnodes of other workers.
+/// The other keys are written table by table, in runs of neighbouring slots (numbers of keys) that fit into the CPU's
+/// cache. Each run is sorted into *bands* of neighbouring vnodes (the hash ranges by which keys are assigned to
+/// workers), so that a reader can skip the vnodes of other workers.
 package final class StateSnapshot {
     private let put: (StateBlock) -> Void
     private var parts: [Part] = []
@@ -26,7 +29,8 @@ package final class StateSnapshot {
         /// The slots below this number have been visited. The last slot to visit is before `end`.
         var seen: Int32 = 0
         let end: Int32
-        /// For a table that only grows, the eras of its new rows. Row numbers then take the place of slots.
+        /// For a table that only grows, the eras (periods between barriers) in which its unsaved rows came. Row numbers
+        /// then take the place of slots.
         var eras: ClosedRange<UInt32>?
         /// Whether all rows from `seen` to `end` are new.
         var isDense = false
@@ -44,7 +48,7 @@ package final class StateSnapshot {
         }
     }
 
-    /// How the rows of a ``ColdStore`` come into a snapshot.
+    /// How state that lies on disk already, in a ``ColdStore``, comes into a snapshot.
     package enum ColdState: String, Sendable, Codable {
         /// The snapshot refers to the store's files.
         case shared
@@ -225,7 +229,7 @@ package final class StateSnapshot {
             // A large band is cut into equal blocks.
             let most = part.isSorted || part.table.store != nil && part.eras == nil ? Self.keysMax : Delta.rowsMax
             let share = count / ((count - 1) / most + 1)
-            // As an array, the suffix would be found by going through all slots.
+            // Without the cast, the suffix would be made as an array, by going through all slots.
             slots += part.found[band].suffix(share) as ArraySlice
             part.found[band].removeLast(share)
             last = band

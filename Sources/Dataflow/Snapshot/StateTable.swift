@@ -6,8 +6,7 @@
 /// Feeding the rows in order to the same operator of another worker, and discarding its output, rebuilds the same
 /// state.
 ///
-/// SAFETY: it is made and used on the thread of the worker whose state it is. Actors that live there hand it to one
-/// another.
+/// The file also has ``StateBlock``, the unit in which a snapshot stores a table's rows, and ``StateError``.
 // SAFETY: it is made and used on the thread of the worker whose state it is. Actors that live there hand it to one
 // another.
 package struct StateTable: @unchecked Sendable {
@@ -30,11 +29,12 @@ package struct StateTable: @unchecked Sendable {
     var encode: ([Column], Int) -> EncodedKeys
     /// Whether the encoded keys consist of the rows' key columns, and not of references to another table.
     var isKeyedByColumns = true
-    /// Removes a key with all its state, and emits nothing. Without this function, the table has no ``StateUndo``.
+    /// Removes a key with all its state, and emits nothing. Without this function, ``StateUndo`` cannot roll the table
+    /// back.
     var drop: ((_ slot: Int32) -> Void)?
     /// Takes the place of ``drop`` when keys move to another worker. A table without keys loses all its rows.
     var removeKeys: ((_ slots: [Int32]) -> Void)?
-    /// Receives the changes that a move of vnodes makes in ``cold``.
+    /// Receives the changes of the rows in ``cold`` when vnodes (ranges of key hashes) move between workers.
     var willChangeCold: ((Delta) -> Void)?
     /// Brings what is kept of these keys into the CPU's cache.
     var prefetch: ((UnsafeBufferPointer<Int32>) -> Void)?
@@ -47,7 +47,7 @@ package struct StateTable: @unchecked Sendable {
     /// For a table without a `journal` that a ``ColdOperator`` can keep in memory, a journal that only that operator
     /// uses.
     var copied: RowJournal?
-    /// Whether earlier builds, which know no journals, expect the table whole in each snapshot.
+    /// Whether earlier versions of Dataprism, which know no journals, expect the whole table in each snapshot.
     var wasKeyless: Bool = false
     /// The side of a join, as long as rows have only been added to it.
     var growing: Arrangement?
@@ -93,7 +93,7 @@ package struct StateTable: @unchecked Sendable {
         (self.drop, store) = (drop, rows)
     }
 
-    /// Where the columns that place a row are among those of its key. nil if the key does not tell the vnode.
+    /// The positions within the key of the columns that decide a row's vnode. nil if the key does not tell the vnode.
     var placeInKey: [Int]? {
         guard case .columns(let columns) = place else { return nil }
         let places = columns.compactMap { key.firstIndex(of: $0) }
@@ -208,7 +208,7 @@ extension RowStore {
     func batches(
         _ list: (_ add: (Int32, Int64) -> Void) -> Void, _ body: (UnsafeBufferPointer<Int32>, Delta) -> Void
     ) {
-        // Only an escaping closure may be called from within another one that is lent.
+        // Swift forbids calling a non-escaping closure from within another one, so `body` is made escaping.
         withoutActuallyEscaping(body) { body in
             var numbers: [Int32] = []
             var weights: [Int64] = []

@@ -27,14 +27,15 @@ package final class StateUndo {
 
     deinit { end() }
 
-    /// The worker has stopped for good. Call this on its thread; everything after it may happen on another one.
+    /// Stops recording, when the worker has stopped for good. Call this on the worker's thread. Later calls may come
+    /// from another thread.
     package func end() {
         guard !isOver else { return }
         isOver = true
         for undo in undos.values { undo.table.keys?.end(undo) }
     }
 
-    /// Whether a table can still go back.
+    /// Whether this log can still roll the table back to the snapshot.
     package func covers(_ table: String) -> Bool { undos[table]?.isGivenUp == false }
 
     /// Whether a table of the former worker can go back, and then take the place of a new one.
@@ -44,7 +45,7 @@ package final class StateUndo {
             && (undo.era == nil || former.growing != nil)
     }
 
-    /// Takes that table or its copy back to the snapshot, and drops the vnodes that are not `own`.
+    /// Rolls a table or its copy back to the snapshot, and drops the keys of the vnodes that are not `own`.
     func restore(_ table: StateTable, own: [Bool]) {
         guard isOver, let undo = undos[table.name], let keys = table.keys, let drop = table.drop else {
             preconditionFailure("\(table.name) cannot go back")
@@ -78,7 +79,7 @@ package final class StateUndo {
     }
 }
 
-/// What has changed in one table since a barrier.
+/// The undo log of one table: the keys that have changed since the snapshot, and their former rows.
 final class KeyUndo {
     typealias Rows = [(list: Int, rows: Delta)]
 
@@ -95,8 +96,8 @@ final class KeyUndo {
     private var rowBytes = 0
     private let isBrief: Bool
 
-    /// It is given up when more than one key in `share` has changed, or when its rows take more than `bytesPerKey` for
-    /// each key of the table. Then reading the snapshot costs little more. Small tables count as `keysMin` keys.
+    /// The log is given up when more than one key in `share` has changed, or when its rows take more than `bytesPerKey`
+    /// for each key of the table. Reading the snapshot then costs little more. Small tables count as `keysMin` keys.
     private static let (share, bytesPerKey, keysMin) = (4, 32, 8192)
     /// This replaces `share` if `isBrief` is set.
     private static let briefShare = 64

@@ -5,10 +5,10 @@
 internal import CMalloc
 
 extension Arrangement {
-    /// Knows the new rows of an arrangement whose stored rows have never changed.
+    /// Tracks the new rows of an arrangement whose stored rows have never changed.
     ///
-    /// A snapshot writes only these, in the order in which they lie in memory. By keys, it would write all rows of a
-    /// key again for each new one.
+    /// A snapshot writes only the new rows, in the order in which they lie in memory. A snapshot that went key by key
+    /// would write all rows of a key again whenever the key gets a new row.
     final class Growth {
         /// The era that new rows get. Each barrier that a snapshot or an undo log refers to begins another era.
         private(set) var era: UInt32 = 1
@@ -38,8 +38,8 @@ extension Arrangement {
             return era - 1
         }
 
-        /// Returns the eras of the rows to write, the number from which on they lie, and whether nothing else lies
-        /// between there and `end`.
+        /// Begins a snapshot. Returns the eras of the rows to write, the lowest number that such a row may have, and
+        /// whether all rows from that number up to `end` are new.
         func beginSnapshot(end: Int32) -> (eras: ClosedRange<UInt32>, first: Int32, isDense: Bool) {
             let isDense = savedEra > 0 && Int(end) - Int(firstUnsaved) == unsavedCount
             let found = (savedEra + 1...endEra(), firstUnsaved, isDense)

@@ -1,7 +1,13 @@
 internal import CXXHash
 
-/// The hash table of a join, which stores the rows of one side by the join's key. Each key has a *slot* (its number in
-/// a ``KeyTable``), and a linked chain of rows with their weights.
+/// The stored rows of one side of a streaming join. When a row arrives on one side, the join must find its *partners*
+/// among all earlier rows of the other side, so each side keeps its rows in this hash table, by the join's key. Each
+/// key has a *slot* (its number in a ``KeyTable``), and a linked chain of rows. Each row has a *weight*, its number of
+/// copies, and a change with a negative weight retracts copies.
+///
+/// The class stores changes, finds partners, and drops expired rows. For joins that must know whether a row has any
+/// partner, such as outer joins, it also counts each row's partners (``Tally``). For joins with inequalities, it keeps
+/// an interval index. It reports its changes to snapshots.
 final class Arrangement {
     let rows: RowStore
     let encoded = EncodedKeys()
@@ -112,7 +118,8 @@ final class Arrangement {
     /// The memory that an arrangement without rows may keep for later ones.
     private static let emptyBytesMax = 1 << 20
 
-    /// This arrangement; or a new one if this one has no rows but much memory. Call it only between epochs.
+    /// Returns a new arrangement if this arrangement has no rows but much memory, and otherwise `self`. Call it only
+    /// between epochs (steps of the pipeline).
     func renewedIfEmpty() -> Arrangement {
         rows.count == 0 && byteCount > Self.emptyBytesMax ? renewed() : self
     }
@@ -509,7 +516,8 @@ final class Arrangement {
         if notes.isEmpty { rows.remove(number) } else { leaving.append(number) }
     }
 
-    /// Records a row's change for snapshots. While the row's tally is touched, the journal has retracted the whole row.
+    /// Records a row's change for snapshots. Nothing is recorded while the row's tally is touched, because the journal
+    /// has then retracted the whole row, and ``settle(_:)`` adds it again.
     @inline(__always)
     private func note(_ number: Int32, weight: Int64) {
         let slot: Int32 = links[Int(number)].slot
@@ -613,7 +621,7 @@ final class Arrangement {
         growth = nil
     }
 
-    /// Rows of these keys may get or lose partners, or expire, which snapshots must know; −1 stands for no key.
+    /// Tells snapshots that rows of these keys may get or lose partners, or expire. A slot of −1 is ignored.
     private func willChange(_ slots: UnsafeBufferPointer<Int32>) {
         if growth != nil, slots.contains(where: { $0 >= 0 }) { endGrowth() }
         if keys.isTracked { keys.willChange(slots) }

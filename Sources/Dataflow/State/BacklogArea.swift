@@ -1,5 +1,6 @@
-/// Holds copies of rows or bytes that have to wait until they are processed. The copies count against the memory budget
-/// of backlogs, and go to disk beyond it, so a long queue cannot exhaust the node's memory.
+/// Holds copies of rows or bytes that have to wait until they are processed. The copies count against a separate memory
+/// budget for such *backlogs*, and go to memory-mapped files beyond that budget, so a long queue cannot exhaust the
+/// node's memory. ``HeldRows`` below is a list of row batches that uses such an area once it grows large.
 ///
 /// A returned copy keeps its block alive, so it may outlive the area. Use one `BacklogArea` value at a time, because
 /// copies of the struct share a block.
@@ -67,12 +68,12 @@ package struct BacklogArea: Sendable {
     }
 }
 
-/// Collects rows. If it `isLimited`, all but the first few megabytes count against the budget of backlogs.
+/// Collects batches of rows. With `isLimited`, all but the first few megabytes count against the budget of backlogs.
 struct HeldRows {
     private(set) var all: [Delta] = []
     private var area: BacklogArea = BacklogArea()
     private var room: Int
-    /// Holds batches with a few short rows in encoded form.
+    /// A reusable buffer in which ``consolidate(types:)`` encodes a few short rows to compare them.
     private var encoded: EncodedKeys?
 
     init(isLimited: Bool = true) { room = isLimited ? BacklogArea.bytesMin : .max }
@@ -82,7 +83,7 @@ struct HeldRows {
         all.append(room > 0 ? rows : area.keep(rows))
     }
 
-    /// Keeps the array of a few batches for the next ones. Afterwards, the rows are limited.
+    /// Removes all rows, and keeps the capacity of a short array. Afterwards the value acts as if `isLimited` were set.
     mutating func removeAll() {
         guard room > 0, all.count <= 32 else { return self = HeldRows() }
         all.removeAll(keepingCapacity: true)

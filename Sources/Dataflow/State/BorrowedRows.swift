@@ -1,6 +1,6 @@
-// Lets two versions of a table with a key share one copy of the rows, for example after a column was added. One
-// version, the *lender*, stores the rows. `BorrowedRows` shows them to queries in the columns of the other version, the
-// *borrower*.
+// When a user changes the columns of a table with a primary key, the old and the new version of the table exist side by
+// side for a while. Storing all rows twice would double the memory, so the versions share one copy. One version, the
+// *lender*, stores the rows. `BorrowedRows` shows them to queries in the columns of the other version, the *borrower*.
 
 /// Says how a version of a table finds its columns in the rows that it has handed to another version.
 struct PreviousColumns {
@@ -24,8 +24,8 @@ package final class BorrowedRows: ShardRows, @unchecked Sendable {
     let own: TableRows
     let lender: TableRows
     let columns: PreviousColumns
-    /// If the lender lacks some of the borrower's columns, the last epoch at which the borrower had the rows. Later
-    /// epochs show the rows of that epoch.
+    /// If the lender lacks some of the borrower's columns, the last epoch (step of the pipeline) at which the borrower
+    /// stored the rows itself. Reads of later epochs show the rows of that epoch.
     package let lastEpoch: Int64?
     private let firstLayout: Int
     private let constants: [Int]
@@ -119,7 +119,7 @@ package final class BorrowedRows: ShardRows, @unchecked Sendable {
         return shown
     }
 
-    /// Between two epochs: the present rows of all keys that the borrower's own operator has.
+    /// Returns the present rows of all keys that the borrower's own operator has. Call it between two epochs.
     ///
     /// - Throws: if that operator has passed over a record that the lender has taken. It knows only the later records
     ///   of each key, so it can misjudge a record that is valid only on top of a certain earlier one.

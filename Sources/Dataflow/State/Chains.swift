@@ -1,7 +1,11 @@
 internal import CXXHash
 
-/// Brings the beginnings of linked lists into the CPU's cache. Walked one by one, each link would wait for the one
-/// before. Side by side, the waits overlap. `next` says where a link names the next one: −1 at the end.
+/// Prefetches the first links of `count` linked lists into the CPU's cache, such as the chains of stored rows that a
+/// join is about to walk. If the lists were walked one by one, each link would be a cache miss that waits for the link
+/// before. Here all lists advance side by side, so the waits overlap.
+///
+/// Links are numbers, and −1 ends a list. `first` returns the first link of a list. `next` returns the address at which
+/// a link stores the number of the following link.
 @inline(__always)
 func prefetchChains(_ count: Int, first: (Int) -> Int32, next: (Int32) -> UnsafePointer<Int32>) {
     withUnsafeTemporaryAllocation(of: Int32.self, capacity: count) { places in

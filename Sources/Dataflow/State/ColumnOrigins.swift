@@ -1,6 +1,6 @@
-/// Maps the rows of one version of a table to another version without computing anything: each column is a column of
-/// the other version, or a constant. That covers added, dropped and reordered columns, so stored rows can be kept when
-/// the table changes in these ways.
+/// When a user adds, drops or reorders a table's columns, the table gets a new version, which can keep the stored rows
+/// instead of reading the log again. This type maps the rows of one version to the other without computing anything:
+/// each column is either a constant, or a copy of a column of the other version, its *origin*.
 package struct ColumnOrigins: Hashable, Sendable, Codable {
     /// For each column, a column of the other version or a literal.
     package let values: [Expression]
@@ -74,8 +74,8 @@ package struct ColumnOrigins: Hashable, Sendable, Codable {
         ColumnOrigins(checked: later.values.map(substituted(in:)))
     }
 
-    /// The way back to the other version, which has these types. It reads this version's columns, followed by the
-    /// unused ones.
+    /// Returns the mapping back to the other version, which has these types. Its input is this version's columns,
+    /// followed by the other version's unused columns.
     package func inverse(to types: [DataType]) -> ColumnOrigins {
         let order: [Int?] = values.indices.map(origin(of:)) + unused(among: types.count)
         return ColumnOrigins(

@@ -146,7 +146,7 @@ final class ContentIndex {
             precondition(places[gap].row >= 0, "the index has lost row \(row)")
             gap = (gap &+ 1) & mask
         }
-        // Entries whose search would end at the gap move into it.
+        // Close the gap: move each later entry into it whose search would otherwise stop at the gap.
         var next: Int = (gap &+ 1) & mask
         while places[next].row >= 0 {
             if (next &- Int(places[next].hash)) & mask >= (next &- gap) & mask {

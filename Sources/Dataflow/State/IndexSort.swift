@@ -10,12 +10,14 @@ final class IndexSort {
     /// A range of entries that are equal in everything compared so far. They are in the order of their slots.
     private struct Part {
         var range: Range<Int>
-        /// The sort key that the prefixes come from. `words` says how many words of that key come before them.
+        /// The sort key that the prefixes come from. `words` says how many 8-byte words of that key come before the
+        /// prefixes.
         var key: Int = 0
         var words: Int = 0
-        /// The entries from here on do not have those prefixes yet.
+        /// The entries from this position on have not been given the prefixes of `key` and `words` yet.
         var loaded: Int = .max
-        /// The prefix that all these entries have in the index. nil while it has not been replaced.
+        /// The original prefix of all these entries, which is restored before the index gets them. nil while the
+        /// entries still have it.
         var own: Int64?
         var isSorted: Bool = false
     }

@@ -1,13 +1,16 @@
 internal import CXXHash
 import Glibc
 
-/// Turns the columns of a batch into bytes per row, for hash tables, placement and state on disk. The encoding is part
-/// of the format.
+/// Turns the key columns of a batch of rows into one byte string and one hash for each row, and back. Hash tables
+/// compare these bytes, the hash decides which worker owns a row, and state on disk stores both. So the encoding is
+/// part of the stored format, and must not change.
 ///
 /// Each column, from left to right, has one tag byte: 0 for NULL (the value's bytes are then zero), 1 for a value. The
 /// value follows, little-endian: boolean 1 byte, smallint 2, integer, date and real 4, bigint, time, timestamp,
 /// timestamptz and double 8, numeric 17 (mantissa, scale; for one that is not narrow see ``WideKey``), interval and
 /// uuid 16; text, character, bytea, jsonb, ranges and arrays have a 4-byte length and the bytes that a column has.
+///
+/// There are two kinds of ``Equality``:
 ///
 /// - `sql`: values that SQL calls equal have equal bytes. Numerics (in jsonb too) have no trailing zeros, −0.0 is 0.0,
 ///   there is one NaN, intervals are their span of microseconds (16 bytes; in arrays days and microseconds), and
@@ -35,7 +38,7 @@ package struct KeyEncoder: Sendable {
         stride = types.contains { $0.storage == .bytes } ? nil : types.reduce(0) { $0 + 1 + Self.width($1) }
     }
 
-    /// Whether a row's hash is the one by which an exchange places it, by the columns with these numbers.
+    /// Whether a row's hash equals the hash by which rows are assigned to workers, if these columns decide the worker.
     func isHashed(by columns: [Int]) -> Bool {
         columns == Array(0..<(hashed ?? types.count))
             && (equality == .sql || !columns.contains { types[$0].hasSeveralEncodings })

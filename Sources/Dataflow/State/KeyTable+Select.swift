@@ -1,5 +1,5 @@
-// A fast filter for lists of slot or row numbers. It has no branch on the test's result and allocates once, which
-// matters in loops over whole tables.
+// A fast `filter` for lists of `Int32` numbers, such as the numbers of a hash table's keys or of stored rows. It has no
+// branch on the test's result and allocates once, which matters when snapshots and scans loop over whole tables.
 
 extension KeyTable {
     /// Returns the numbers that `isKept` accepts, in their order.

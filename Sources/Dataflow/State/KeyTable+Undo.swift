@@ -1,6 +1,6 @@
-// Feeds the undo logs of a `KeyTable`: before a key changes for the first time, each `KeyUndo` gets a copy of the key's
-// state. With such a log, a recovery can take the table back to a snapshot in memory, without reading the snapshot's
-// files.
+// After a failure, all workers go back to the last snapshot. That is quicker if a worker can undo its later changes in
+// memory than if it reads the snapshot's files. This file feeds the undo logs (`KeyUndo`) of a `KeyTable`, the hash
+// table of an operator's keys: before a key changes for the first time, each log gets a copy of the key's state.
 
 extension KeyTable {
     /// The number of keys that are sampled to estimate how many have changed.
@@ -29,6 +29,8 @@ extension KeyTable {
         for slot in undo.slots { entries[Int(slot)].undoBits &= undoBits }
     }
 
+    /// Copies the state of these keys, which are about to change, into each undo log that lacks it. A log that grows
+    /// too large is given up.
     func remember(_ slots: UnsafeBufferPointer<Int32>) {
         if newSlots.isEmpty, slots.allSatisfy({ $0 < 0 || entries[Int($0)].undoBits == undoBits }) { return }
         let undos = undos

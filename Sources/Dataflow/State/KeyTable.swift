@@ -5,8 +5,9 @@ import Glibc
 /// A hash table that gives each key a small number, its slot. Operators such as aggregates and joins look up the slots
 /// of a batch's keys, and keep each key's state in arrays that are indexed by slot.
 ///
-/// Slots are reused after removal, and all slots are below ``slotEnd``, by which the owner sizes its arrays. The table
-/// also tracks which keys have changed since the last snapshot.
+/// Slots are reused after removal, and all slots are below ``slotEnd``, by which the owner sizes its arrays. For
+/// incremental snapshots, the table also tracks which keys have changed or gone: each change stamps its key with a
+/// *mark*, a counter that grows with each snapshot.
 ///
 /// It uses open addressing with linear probing over raw buffers. Encoded keys of a fixed length are stored by slot.
 /// Other keys share one arena, which is compacted when more than half of it is unused.
@@ -27,7 +28,7 @@ package final class KeyTable {
     private var table: UnsafeMutablePointer<Bucket>
     private var mask: Int
     private var occupied = 0
-    /// See ``growAhead(of:)``.
+    /// The larger hash table that is being built in steps; see ``growAhead(of:)``.
     private var next: NextHashTable?
     /// The least number of buckets. A rebuild shrinks the table if fewer than one in `sparseShare` buckets is in use.
     private static let (placesMin, sparseShare) = (128, 8)
@@ -82,7 +83,7 @@ package final class KeyTable {
     private static let goneMin = 1 << 16
     /// Whether other tables refer to keys by their slots. Then only the owner of all tables may forget snapshots.
     var isReferredTo = false
-    /// The vnodes that have gone to other workers since the last snapshot.
+    /// The vnodes (ranges of key hashes) that have gone to other workers since the last snapshot.
     var leftVNodes: [Int] = []
     /// The kinds of blocks that a restore has read unchanged from the files of this worker's number.
     var loadedKinds: Set<StateBlock.Kind> = []
@@ -528,10 +529,10 @@ package final class KeyTable {
     /// Call this before the state of all keys changes.
     func willChangeAll() { if writeNow != nil { liveSlots().withUnsafeBufferPointer { willChange($0) } } }
 
-    /// The snapshot has said that these keys are gone, so their slots can be used again.
+    /// Frees the slots of removed keys for reuse, once a snapshot has recorded that these keys are gone.
     func release(_ told: ArraySlice<Int32>) { for slot in told { free(slot) } }
 
-    /// These keys are about to be removed. The next snapshot will find their vnodes gone, and name only those.
+    /// Notes that these keys are about to leave with their vnodes. The next snapshot lists the vnodes, not each key.
     func leave(_ slots: [Int32], vnodes: [Int]) {
         for slot in slots { entries[Int(slot)].savedIn = 0 }
         leftVNodes = Set(leftVNodes + vnodes).sorted()

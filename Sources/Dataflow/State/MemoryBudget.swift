@@ -1,9 +1,11 @@
 internal import Synchronization
 
-/// Divides the memory that a node may use. Views have a part of their own. Queries, answers and buffers share the other
-/// part, so none of them takes memory from a view.
+/// Divides the memory that a node may use, so that a large query cannot take memory from the materialized views. Views
+/// have a part of their own. Queries, answers and buffers share the other part, and each of them reports its size
+/// through a reservation (``Share``).
 ///
-/// When a part is exceeded, a user that holds more than an equal share of it gets no more.
+/// When the shared part is exceeded, a reservation that holds more than an equal share of that part is refused further
+/// memory.
 package final class MemoryBudget: Sendable {
     package enum Kind: String, Sendable, Hashable, CaseIterable {
         /// The rows that queries read, and what their operators keep.
@@ -57,7 +59,7 @@ package final class MemoryBudget: Sendable {
             let total: Int = state.held.values.reduce(0, +)
             return (bytes <= before || total <= others || bytes <= others / max(state.holders, 1), isQuiet, total)
         }
-        // The cache never has more than half.
+        // The cache of columns never has more than half of `others`, so it must shrink only beyond that.
         if bytes > before, total > others / 2 { columns.shrink(to: others - total) }
         if isQuiet { whenQuiet() }
         return mayHold

@@ -43,7 +43,8 @@ package enum ProcessMemory {
 /// The process's limit of memory. Allocations beyond the limit are placed in a mapped file, the *overflow file*, whose
 /// pages the kernel can write out and drop. See docs/decisions/0100-memory-limit.md.
 extension ProcessMemory {
-    /// From now on, the process keeps within `bytes`, and together with its children within four fifths of `machine`.
+    /// From now on, the process keeps within `bytes`, and together with its child processes within four fifths of
+    /// `machine`. The overflow file is created in `folder`, and may hold `overflow` bytes.
     package static func limit(to bytes: Int, machine: Int, overflow: Int, folder: String) throws(StateError) {
         var path: [CChar] = Array("\(folder)/overflow-XXXXXX".utf8CString)
         let descriptor: Int32 = mkstemp(&path)

@@ -133,7 +133,7 @@ package final class RowIndex {
 
     func insert(_ entry: Entry) {
         let (chunk, place): Position = position { precedes($0, entry) }
-        // Rows that come in order fill their chunks.
+        // An entry behind a full last chunk starts a new chunk, so that rows which come in order leave full chunks.
         guard !chunks.isEmpty, chunk < chunks.count - 1 || place < Self.chunkMax else {
             return insertChunk([entry], at: chunks.count)
         }
@@ -148,7 +148,7 @@ package final class RowIndex {
 
     private func insertChunk(_ content: ArraySlice<Entry>, at place: Int) {
         var chunk: [Entry] = []
-        // A small index stays small.
+        // The first chunk reserves no capacity, so that a small index stays small.
         if !chunks.isEmpty { chunk.reserveCapacity(Self.chunkMax) }
         chunk += content
         firsts.insert(chunk[0], at: place)

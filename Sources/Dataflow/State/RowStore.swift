@@ -4,7 +4,8 @@ import Glibc
 /// The in-memory storage for the rows that operators keep. Each row has a number, which is reused after its removal,
 /// and the values lie column by column in growing raw buffers.
 ///
-/// A column begins narrow, and is widened when a value does not fit: see docs/decisions/0074-narrow-columns.md.
+/// To save memory, a column begins in a compact form, such as 32-bit integers or one-byte codes for texts, and is
+/// widened when a value does not fit: see docs/decisions/0074-narrow-columns.md.
 package final class RowStore {
     package let types: [DataType]
     /// The number of rows.
@@ -17,7 +18,8 @@ package final class RowStore {
     /// The columns with a heap. A removal must look at these, and at wide numbers if `hasWides` was ever set.
     private let heapColumns: [Int]
     var hasWides = false
-    /// See ``StateTable/prepareMove(isLeaving:)``.
+    /// Set while rows move to other workers, so that heaps are not compacted. See
+    /// ``StateTable/prepareMove(isLeaving:)``.
     var isLeaving: Bool = false
 
     /// One column: the values by row number, a byte per row that says whether it is a value, and a heap for types of no

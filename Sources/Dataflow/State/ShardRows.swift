@@ -1,6 +1,9 @@
-/// The interface through which queries read a *shard*, one worker's share of the rows of a view or table. A shard can
-/// be read as of the end of any recent epoch that was not forgotten. Its rows have numbers, called *slots*, so that a
-/// long scan can proceed range by range.
+/// The interface through which queries read a *shard*, one worker's share of the rows of a view or table.
+///
+/// Rows change in numbered steps, called *epochs*, and a query must see all shards at the same epoch. So a shard can be
+/// read as of the end of any recent epoch, until it is told to forget that epoch. Its rows have numbers, called
+/// *slots*, so that a long scan can proceed range by range. The extension below builds a shard's indexes in short
+/// steps.
 package protocol ShardRows: AnyObject {
     var types: [DataType] { get }
     /// Columns that identify a row, if known.

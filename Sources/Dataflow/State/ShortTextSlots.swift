@@ -1,6 +1,7 @@
-/// A cache that speeds up grouping by a text with few short values, such as a country code. It remembers the slots that
-/// such texts have in a ``KeyTable``, and is valid for as long as no key is removed. A text of up to 15 bytes fits into
-/// two words, so it is found without being encoded or compared byte by byte.
+/// A cache that speeds up `GROUP BY` on a text column with few short values, such as a country code. It remembers the
+/// *slot* of each such text, which is the number of its group in a ``KeyTable``, and is valid for as long as no key is
+/// removed. A text of up to 15 bytes fits into two 64-bit words, so it is found without being encoded or compared byte
+/// by byte.
 final class ShortTextSlots {
     private struct Entry: BitwiseCopyable {
         var low: UInt64 = 0
@@ -62,7 +63,8 @@ final class ShortTextSlots {
         return place
     }
 
-    /// `high` is 0 for NULL, for a long text, and where the buffer ends too soon.
+    /// Passes on each row's text as two words. `high` is 0 if the text cannot be cached: it is NULL, too long, or too
+    /// near the buffer's end to read 16 bytes.
     @inline(__always)
     private static func forEachText(of column: Column, _ body: (_ row: Int, _ low: UInt64, _ high: UInt64) -> Void) {
         let (lastStart, hasNulls): (Int, Bool) = ((column.bytes?.capacity ?? 0) - 16, column.validity != nil)

@@ -1,6 +1,8 @@
 internal import Synchronization
 
-/// Allocates blocks of ``StateMemory`` ahead of time, for copies that will be made while the workers pause.
+/// During a recovery, a worker copies the rows of its views in memory, to roll the copies back to the last snapshot.
+/// The workers pause meanwhile. This class shortens that pause by allocating the blocks of ``StateMemory`` for the
+/// copies ahead of time.
 ///
 /// Most of a copy's time goes into getting pages from the kernel, above all in a virtual machine. That can be done
 /// before the pause, a little at a time.
@@ -44,7 +46,8 @@ package final class SpareMemory: Sendable {
         }
     }
 
-    /// A block of just this size, which the caller must free. nil if there is none: the table may have grown.
+    /// Hands out a block of exactly this size, which the caller must free. Returns nil if there is none, as when the
+    /// table to be copied has grown.
     func take(bytes: Int) -> UnsafeMutableRawPointer? {
         blocks.withLock { blocks in blocks.firstIndex { $0.size.bytes == bytes }.map { blocks.remove(at: $0) } }?.base
     }

@@ -50,7 +50,7 @@ struct StateArray<Element>: ~Copyable {
         return base + index
     }
 
-    /// The pointer is valid until the array grows.
+    /// Returns an element's address without checking the bounds. The pointer is valid until the array grows.
     @inline(__always)
     func address(unchecked index: Int) -> UnsafeMutablePointer<Element> { base + index }
 
@@ -63,7 +63,8 @@ struct StateArray<Element>: ~Copyable {
         for slot in slots { memory_touch(base + Int(slot), MemoryLayout<Element>.size) }
     }
 
-    /// The first `size` bytes of each element, until the array grows.
+    /// Describes the first `size` bytes of each element, for a snapshot to copy. The result is valid until the array
+    /// grows.
     func plain(size: Int = MemoryLayout<Element>.size) -> PlainState where Element: BitwiseCopyable {
         PlainState(base: UnsafeMutableRawPointer(base), size: size, stride: MemoryLayout<Element>.stride)
     }

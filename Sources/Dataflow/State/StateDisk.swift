@@ -57,7 +57,8 @@ package final class StateDisk: Sendable {
 
     func countMemory(_ bytes: Int) { state.withLock { $0.inMemory += bytes } }
 
-    /// Once not everything fits, each block moves to disk when it grows. That makes room for the pages in use.
+    /// Whether `more` bytes fit into the budget of memory. Blocks on disk count too, so once not everything fits, each
+    /// block moves to disk when it grows. That makes room for the pages in use.
     func fitsInMemory(_ more: Int) -> Bool {
         state.withLock { $0.inMemory + $0.onDisk + more <= $0.limits?.memory ?? .max }
     }
@@ -141,7 +142,7 @@ package final class StateDisk: Sendable {
             }
             let number = range.isEmpty ? 0 : posix_fallocate(descriptor, range.lowerBound, range.count)
             state.problem = number == 0 ? nil : String(cString: strerror(number))
-            // A call that fails may have taken the rest of the disk.
+            // A failed call may still have taken the rest of the disk, so the file is cut back.
             if number == 0 { state.onDisk += range.count } else { ftruncate(descriptor, range.lowerBound) }
             return number == 0
         }

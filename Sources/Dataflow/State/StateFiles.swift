@@ -1,8 +1,9 @@
 internal import Glibc
 internal import Synchronization
 
-/// Limits the file descriptors that files of state keep open to a quarter of those that the process may have. Further
-/// files are mapped into memory and then closed.
+/// Operator state that exceeds memory goes to files, and these files could use up the process's file descriptors. This
+/// type lets them keep at most a quarter of the allowed descriptors open. Further files are mapped into memory, and
+/// then closed; ``Mapping`` reads such a file.
 enum StateFiles {
     private static let count = Atomic<Int>(0)
     private static let closes = BackgroundQueue()
@@ -14,8 +15,8 @@ enum StateFiles {
         return false
     }
 
-    /// Closes a file in the background. The last close of a file without a name frees its blocks, and no epoch should
-    /// wait for that.
+    /// Closes a file in the background. The last close of an unlinked file frees its disk blocks, and the processing of
+    /// records should not wait for that.
     static func close(_ descriptor: Int32) {
         closes.add {
             Glibc.close(descriptor)

@@ -1,10 +1,14 @@
-/// Lets a join find the rows of one side in a table, by that table's primary key, instead of storing a second copy.
+/// A streaming join normally stores all rows of both its sides. If one side is a table that is joined by its primary
+/// key, as in `orders JOIN customers ON customers.id = orders.customer`, the table has these rows already. This type
+/// lets the join look them up in the table, instead of storing a second copy. `Worker.bindLookup(of:)` below decides
+/// which joins can do so.
 ///
-/// The table's changes reach the join while the table flushes. So at any other time, the rows of its last flush are
-/// exactly the rows that the join has seen.
+/// A table *flushes* when it emits its pending changes, which reach the join at once. So at any other time, the rows of
+/// the table's last flush are exactly the rows that the join has seen.
 ///
-/// Snapshots leave such a side out. So later releases may add cases, but must not take any away.
+/// Snapshots leave such a side out. So later versions of Dataprism may look up more kinds of sides, but never fewer.
 struct TableLookup {
+    /// The side of the join: 0 for the left, 1 for the right.
     let port: Int
     /// The node of the table's upsert operator.
     let node: Worker.Node
@@ -75,7 +79,8 @@ struct TableLookup {
 }
 
 extension Worker.Node {
-    /// Before an epoch reaches an upsert: whether it has given no rows that are still there.
+    /// Whether a table's operator has emitted no rows that still exist. Read it before the epoch's rows reach the
+    /// operator.
     var isEmptyTable: Bool { operation.stateEntries == 0 || (operation as? UpsertOperator)?.isAnnouncing == true }
 }
 
@@ -105,8 +110,9 @@ extension Worker {
         node.operation.lookup = found
     }
 
-    /// Whether the input stands in for an operator of another dataflow. A backfill's dataflow cannot tell whether such
-    /// an input is a table, and it must choose the same side as the main dataflow.
+    /// Whether the input stands in for an operator of another dataflow. A backfill, which builds a new view in a
+    /// dataflow of its own, cannot tell whether such an input is a table, and must choose the same side as the main
+    /// dataflow.
     private func isStandIn(behind id: OperatorID) -> Bool {
         switch nodes[id]?.spec.kind {
         case .scan, nil: true

@@ -1,8 +1,10 @@
-/// Lets queries read the rows of a table with a key on one worker, as of recent epochs. It shares the rows of the
-/// table's ``UpsertOperator``, so they are stored only once.
+/// Lets queries read one worker's share of the rows of a table with a primary key. It shares the rows of the table's
+/// ``UpsertOperator``, so they are stored only once.
 ///
-/// Each row is stamped with the epochs in which it came and went. A row that was replaced stays in the operator's store
-/// until no query can ask for it.
+/// The table changes in numbered steps, called *epochs*, and a query must see all workers at the same epoch even if
+/// some have gone further. So each row is stamped with the epochs in which it came and went, and a replaced row stays
+/// in the operator's store until no query can ask for it. The `follow` methods keep the table readable when its
+/// operator is replaced, as when the rows move to disk.
 package final class TableRows: ShardRows {
     package let types: [DataType]
     package let key: [Int]
@@ -165,8 +167,9 @@ package final class TableRows: ShardRows {
         return history.first.map { $0.epoch <= epoch } == true
     }
 
-    /// Call this when the worker has stopped for good, so that the next worker may take over its operators. If the rows
-    /// `stay` readable here, the next worker gets a copy. Otherwise they must not be read again.
+    /// Call this when the worker has stopped for good, so that the worker which replaces it may take over its
+    /// operators. With `stay`, the rows stay readable here, and the new worker gets a copy. Otherwise they must not be
+    /// read here again.
     package func leave(stay: Bool) {
         upsert.isLent = stay
         guard !stay else { return }

@@ -1,10 +1,12 @@
-/// Keeps the recent changes of a ``ViewTable``, the oldest first, so that queries can read the view as of an earlier
-/// epoch.
+/// Keeps the recent changes of a ``ViewTable``, one worker's rows of a materialized view, the oldest first. Views
+/// change in numbered steps, called *epochs*. A query that reads an earlier epoch subtracts the later changes from the
+/// present rows.
 ///
-/// Most changes are forgotten unread. So a few rows stay encoded until a query reads them. That allocates nothing, and
-/// leaves their buffers to the next operator.
+/// Most changes are forgotten without ever being read. So small changes are kept as encoded bytes, and are decoded only
+/// if a query reads them. That allocates nothing, and lets the next operator reuse the batch's buffers.
 struct ViewHistory {
-    /// Rows that came together, and their slots. The rows of a slot minus its later changes are the rows it had.
+    /// A batch of changed rows, with their slots (their numbers in the view's table). Subtracting a slot's later
+    /// changes from its present row gives the row that the slot had before.
     struct Change {
         let epoch: Int64
         let delta: Delta

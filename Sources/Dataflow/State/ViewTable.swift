@@ -1,9 +1,10 @@
 internal import CXXHash
 
-/// Stores one worker's rows of a materialized view, each with its number of copies (its weight), and lets queries read
-/// them as of recent epochs.
+/// Stores one worker's rows of a materialized view, each with its number of copies (its weight). Queries read the rows
+/// by scan, key or index, and snapshots save and restore them. The rows can move to disk, and are then called *cold*.
 ///
-/// The table holds the newest rows. To read an older epoch, later changes are subtracted, so changes are kept until
+/// A view changes in numbered steps, called *epochs*, and a query must see all workers at the same epoch. The table
+/// holds the newest rows. To read an older epoch, later changes are subtracted, so changes are kept until
 /// ``forget(before:)`` says that no query will ask for that epoch.
 package final class ViewTable: ShardRows {
     package let types: [DataType]
@@ -313,12 +314,13 @@ package final class ViewTable: ShardRows {
         return table
     }
 
-    /// The blocks that a successor takes.
+    /// The sizes of the memory blocks that a copy of this table needs; see ``SpareMemory``.
     package var blockSizes: [SpareMemory.Size] { rows.blockSizes + [(weights.capacity * 8, weights.count * 8)] }
 
-    /// Before the first epoch: takes the rows that a former table had at a snapshot, if `undo` leads there.
+    /// During a recovery, takes over the rows of a former worker's table, and lets `undo` roll them back to the
+    /// snapshot. Returns false if `undo` cannot do that. Call it before the first epoch.
     ///
-    /// They are copied, because queries read the former table until this one has caught up.
+    /// The rows are copied, because queries read the former table until this table has caught up.
     package func inherit(
         _ former: ViewTable, name: String, place: StatePlacement, _ undo: StateUndo, on worker: Worker,
         spare: SpareMemory? = nil

@@ -1,8 +1,9 @@
 internal import CXXHash
 
-// Encodes `numeric` values for `KeyEncoder`, which needs a fixed width for them. A *narrow* number fits into 17 bytes.
-// A *wide* number has too many digits, so the key has a hash of the number, and the digits are kept in a separate
-// block.
+// A SQL `numeric` can have very many digits, but `KeyEncoder`, which turns the keys of hash tables into bytes, needs a
+// fixed width for it. This file packs any numeric into 17 bytes, and unpacks it. A *narrow* number fits as it is. A
+// *wide* number has too many digits, so the key has a hash of the number, and the digits are kept in a separate block
+// of memory.
 
 /// The 17 bytes of a numeric in a key. A narrow number has its mantissa and its scale.
 ///

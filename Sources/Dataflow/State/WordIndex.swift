@@ -1,5 +1,5 @@
-/// An inverted index for full-text search, which lists the slots of the rows that contain each word. It may list too
-/// many rows, because the query checks each row again.
+/// An inverted index for full-text search (`@@`), which lists for each word the slots (row numbers) of the rows that
+/// contain it. A search may return rows that do not match, which is harmless because the query checks each row again.
 final class WordIndex {
     private struct Entry {
         let slot: Int32

@@ -1,4 +1,6 @@
-/// Counts the work that one operator has done, and the size of the state that it keeps.
+/// Counts the work that one operator of a view or query, such as a filter or a join, has done, and the size of the
+/// state that it keeps. Each worker reports these numbers for its own instance of the operator, and `+=` adds them up,
+/// so that users can see where time and memory go.
 package struct OperatorStatistics: Sendable, Codable, Hashable {
     package var id: OperatorID
     package var kind: String

@@ -1,5 +1,9 @@
-/// Collects the messages that a worker has for other workers, until the worker's caller drains and delivers them. All
-/// exchanges of the worker share one outbox. It also numbers the barriers of an epoch.
+/// Collects the messages that a worker has for other workers. A ``Worker`` does no I/O itself, so its caller drains the
+/// outbox and delivers the messages.
+///
+/// A message has either rows whose keys another worker owns, or a *barrier*, which says that this worker has sent all
+/// rows of one stage of the current epoch (a step of the pipeline). The outbox numbers the barriers, and labels rows
+/// with the barrier that must not overtake them.
 final class Outbox {
     private var messages: [OutboundMessage] = []
     /// The barriers of an epoch are numbered from 0.

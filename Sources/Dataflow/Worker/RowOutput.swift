@@ -1,5 +1,6 @@
-/// Receives the rows of a view or sink as they leave the engine, in their order and batches. Rows that cancel each
-/// other are still included.
+/// The way in which computed rows leave a ``Worker``. The worker's caller supplies one such object for each view and
+/// sink, for example to store a view's rows. The object receives the changes in the order and batches in which they
+/// were computed. An insertion and a retraction that cancel each other are both included.
 package protocol RowOutput: AnyObject {
     /// Called on the worker's thread.
     func consume(_ delta: Delta)
@@ -18,7 +19,7 @@ final class FanOutOutput: RowOutput {
     }
 }
 
-/// Makes a worker's outputs when nodes are installed.
+/// Supplies the ``RowOutput``s for the views and sinks that are being installed on a worker.
 package protocol OutputProvider {
     func rowOutput(view: OperatorKind.View, types: [DataType]) -> any RowOutput
     func rowOutput(sink: OperatorKind.Sink, types: [DataType]) -> any RowOutput

@@ -1,4 +1,8 @@
-/// Decides in which order a worker's operators flush, and tracks how far the current epoch has come.
+/// New records pass through a worker's graph of operators in numbered steps, called *epochs*. Some operators, such as
+/// aggregates, hold their output back until they have all of the epoch's input, and then *flush* it. That input may
+/// also come from other workers, through *exchanges*, the operators that send each row to the worker that owns its key.
+///
+/// This class decides in which order a worker's operators flush, and tracks how far the current epoch has come.
 ///
 /// Rows pass through the graph as they arrive. An operator that holds rows back flushes in its *stage*, which is the
 /// number of exchanges before it. Operators with no exchange after them share the last stage.
@@ -9,7 +13,7 @@
 final class Schedule {
     /// The nodes that have begun the epoch.
     private(set) var active: [Worker.Node] = []
-    /// The ``Worker/Node/origins`` at which the epoch's rows can start.
+    /// The sources at which the epoch's rows can start, as bits of ``Worker/Node/origins``.
     var origins: UInt64 = 0
     /// All nodes before this ``Worker/Node/position`` have flushed.
     private(set) var position: Int64 = 0

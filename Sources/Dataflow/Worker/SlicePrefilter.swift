@@ -1,5 +1,7 @@
-/// Selects from a batch the rows that belong to a ``RowSlice``, or the rows that do not. A *slice* is a part of a
-/// relation, such as a span of time. With this filter, a partial backfill computes only that part of a view again.
+/// After a correction, often only a part of a view must be computed again, such as the rows of a few keys or of one
+/// span of time. Such a part is a *slice* (``RowSlice``), and computing it is a *partial backfill*. This filter selects
+/// from a batch the rows that belong to a slice, or the rows that do not. The worker puts it in front of the operators
+/// that compute the slice, and uses it to remove the slice's old rows from their state.
 package final class SlicePrefilter {
     private struct Term {
         let value: CompiledExpression

@@ -1,12 +1,15 @@
-/// Reads the rows that a table with a key had at one moment, a batch at a time, while the table goes on changing. A
-/// *backfill*, which computes the first rows of a new view, starts from these rows. The cursor can also save its
-/// progress in checkpoints, and skip what an earlier backfill has read. A *hot* table is in memory, and a *cold* table
-/// on disk.
+/// When a user creates a view over a table with a primary key, a *backfill* computes the view's first rows from the
+/// rows that the table has. This cursor reads the rows that the table had at one moment, a batch at a time, while the
+/// table goes on changing. A *hot* table is in memory, and a *cold* table on disk.
+///
+/// A backfill saves its progress in *checkpoints*, so that it can continue after an interruption. The cursor supplies
+/// the rows that were read for such a checkpoint. When a backfill continues, the cursor skips the rows that were read
+/// before, and retracts those that have changed since.
 final class TableCursor {
     private enum Rest {
         /// The table keeps its replaced rows while `hold` lives.
         case hot(UpsertOperator, numbers: [Int32], hold: TableRows.Hold)
-        /// The rows whose keys have this hash or a higher one.
+        /// The unread rows of a cold table are those whose keys have the hash `from` or a higher one.
         case cold(ColdVersion, ColdDisk, from: UInt64?)
     }
 

@@ -1,6 +1,8 @@
 internal import Glibc
 
-/// Lets a failed check end one thread instead of the process. That is safe only for work that changes nothing shared.
+/// A failed runtime check in Swift (a *trap*), such as an integer overflow, normally ends the whole process. This class
+/// lets a trap end only its own thread, so that a defect in compiling one SQL statement does not take the node down.
+/// The process's signal handler calls ``endThread()`` for that. This is safe only for work that changes nothing shared.
 package final class ThreadTrapHandler {
     private let report: () -> Void
 

@@ -1,5 +1,7 @@
-/// Lists the nodes of a worker's graph that may have work in an epoch although no row reaches them, for example because
-/// the clock or a watermark has moved.
+/// In each epoch (a step of the pipeline), a worker normally runs only the operators that new rows reach. But some
+/// operators have work without any rows: when the clock moves, or when a table's *watermark*, the event time that its
+/// records have reached, passes the end of a window. This type lists the nodes of the worker's graph that have such
+/// operators, and the nodes that were just installed or woken, so that the worker can start them when an epoch begins.
 struct Triggers {
     /// The nodes that take part in the next epoch, even if no row reaches them.
     var due: [Worker.Node] = []
@@ -28,7 +30,8 @@ struct Triggers {
         expiring = expiring.mapValues { $0.filter { !isGone($0) } }.filter { !$0.value.isEmpty }
     }
 
-    /// The nodes that are due, or for which the clock has moved.
+    /// Returns the nodes that are due, and forgets them. The result also has the time-dependent nodes whose clock has
+    /// moved.
     mutating func take(clock: Int64?) -> [Worker.Node] {
         exchange(&due, with: []) + temporals.filter { clock != nil && $0.clock != clock }
     }
@@ -49,7 +52,7 @@ struct Triggers {
 }
 
 extension OperatorKind {
-    /// The tables whose watermarks let it drop state.
+    /// The tables whose watermarks let the operator drop state.
     package var expiryTables: Set<RelationID> {
         let expiries: [Expiry?] =
             switch self {

@@ -1,8 +1,10 @@
-/// Describes how to compute only a part of a view: the rows of some *vnodes* (ranges of key hashes). Such a part needs
-/// less state than the whole view.
+/// Verifying a view means computing it a second time, which may need more memory than is free. So the view can be
+/// computed in parts, each with the rows of some *vnodes* (ranges of key hashes). This type describes how to compute
+/// one such part.
 ///
-/// The last exchanges before the view drop the rows of other vnodes. Operators before these exchanges keep all their
-/// state.
+/// An *exchange* is the operator that sends each row to the owner of its vnode. The last exchanges before the view drop
+/// the rows of other vnodes. Operators before these exchanges keep all their state. The extensions below set up these
+/// exchanges, and select the same vnodes from the view's stored rows.
 package struct VNodeSlice: Hashable, Sendable, Codable {
     /// The view's rows that are computed correctly. The view may get other rows too, which mean nothing.
     package let rows: VNodeRows
@@ -47,7 +49,8 @@ extension Delta {
 }
 
 extension QueryFragment {
-    /// Creates a fragment that returns these rows of a relation unchanged. Nodes of an earlier build return all rows.
+    /// Creates a query fragment that returns these rows of a relation unchanged. A node that runs an earlier version of
+    /// Dataprism returns all rows instead.
     package init(_ rows: VNodeRows?, of types: [DataType]) {
         self.init(nodes: [GraphNode(id: OperatorID(1), kind: .scan(relation: ""), inputs: [], types: types, owner: "")])
         vnodes = rows

@@ -3,8 +3,8 @@ internal import Synchronization
 
 /// Counts the rows that this process's operators have taken, and the rows of state that they have read or written.
 ///
-/// Unlike time, this measure of cost does not depend on the machine, so `chaos/cost` can compare it between runs. Add
-/// whole batches, not single rows.
+/// Unlike time, this measure of cost does not depend on the machine, so the cost tests in `chaos/cost` can compare it
+/// between runs. The counter is shared by all threads, so add whole batches, not single rows.
 package enum WorkCount {
     private static let count = Atomic<Int>(0)
 

@@ -8,7 +8,7 @@ extension Worker {
 
     private var isReading: Bool { if case .reading = phase { true } else { false } }
 
-    /// Begins an epoch. All workers must be given the same.
+    /// Begins an epoch. All workers must be given the same arguments.
     ///
     /// - Parameters:
     ///   - watermarks: those of the tables at the end of the last epoch, in microseconds. A table without one is left
@@ -43,7 +43,7 @@ extension Worker {
         }
     }
 
-    /// Tells an operator of the epoch, when that first reaches it.
+    /// Tells an operator that an epoch has begun, the first time that the epoch reaches the operator.
     private func begin(_ node: Node) {
         guard node.place == nil else { return }
         node.prefetchParts()
@@ -92,7 +92,7 @@ extension Worker {
         }
     }
 
-    /// All rows of the epoch's sources have been pushed.
+    /// Says that all rows of the epoch's sources have been pushed, and begins to flush the operators.
     ///
     /// - Parameter watermarks: gives, for each table that this worker reads, the least watermark of its partitions
     ///   here. That is `Int64.min` if one has none. It is only asked if a node needs it.
@@ -121,7 +121,8 @@ extension Worker {
         }
     }
 
-    /// Whether rows of this edge can be received within a ``pause``. They must reach no operator that is at work.
+    /// Whether rows from this exchange can be received within a ``pause``, while an operator is in the middle of its
+    /// work. The rows must not reach any operator that is at work.
     package func takesInPause(_ edge: OperatorID) -> Bool {
         guard let node: Node = working?.node, node.isEmitting else { return false }
         return nodes[edge]?.rank ?? 0 > node.rank

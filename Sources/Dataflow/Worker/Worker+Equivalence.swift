@@ -1,8 +1,10 @@
-// Hands operator state from one version of a view to another, so that the new version need not replay the log. That is
-// possible where a new operator has an *equivalent*: a running operator that computes the same rows.
+// When a user changes a view, the view gets a new version with new operators, which would normally replay the log to
+// build their state. But a new operator often has an *equivalent*: a running operator of the old version that computes
+// the same rows. This file moves the equivalents, with their state, into the new version's graph.
 
 extension Worker {
-    /// Between two epochs: newly installed operators take the place of their equivalents, which must be removed next.
+    /// Gives newly installed nodes the operators of their equivalents, whose nodes must be removed next. Call it
+    /// between two epochs (steps of the pipeline).
     ///
     /// - Parameters:
     ///   - equivalents: for each new operator with state, the running one that does the same. Pairs of views are left
@@ -39,7 +41,8 @@ extension Worker {
 }
 
 extension Operator {
-    /// Begins an epoch, with the watermarks under the names by which the operator knows the tables.
+    /// Begins an epoch. A moved operator still knows its tables by the ids of their former versions, so the watermarks
+    /// (the event times that the tables have reached) are translated to these ids.
     @inline(__always)
     final func beginEpoch(ofTables watermarks: [RelationID: Int64]) {
         beginEpoch(watermarks: presentTables?.compactMapValues { watermarks[$0] } ?? watermarks)

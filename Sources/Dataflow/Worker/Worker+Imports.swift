@@ -19,8 +19,8 @@ package final class ImportedRows {
     package fileprivate(set) var tableRows: Int = 0
     private var taken: Int = 0
     private var isTableRead: Bool = false
-    /// Whether checkpoints get the rows that were passed on. A later backfill then passes on only what differs from
-    /// them.
+    /// Whether the rows that were passed on are saved in checkpoints, from which an interrupted backfill continues. The
+    /// continued backfill then passes on only what differs from the saved rows.
     package var isSaved: Bool = false {
         didSet { if !isSaved { unsaved = [] } }
     }
@@ -116,8 +116,8 @@ extension Worker {
         return imported
     }
 
-    /// The rows of a stand-in lie where those of its original do in another dataflow. Call it before the nodes are
-    /// installed.
+    /// Declares that the rows of `standIn`, the node that receives an import, are distributed over the workers like the
+    /// rows of the imported node in the `other` dataflow. Call it before the nodes are installed.
     package func place(_ standIn: OperatorID, like node: OperatorID, port: Int?, of other: Worker) {
         givenPlaces[standIn] = other.places[port.flatMap { other.nodes[node]?.spec.inputs[$0] } ?? node]
         knownPlaces = nil

@@ -1,7 +1,10 @@
-// Column pruning at run time. The worker finds out which columns the downstream operators read, so that sources and
-// tables can produce *partial rows* without the other columns. But a row error shows the operator's whole input row,
-// and must not depend on what other views read. So operators that get partial rows hold their errors back, and if there
-// are any, they run once more on the whole rows, only to report them.
+// Column pruning at run time. If a table has fifty columns and its views read three, decoding the others is wasted
+// work. So the worker finds out which columns the downstream operators read, and sources and tables produce *partial
+// rows* without the other columns.
+//
+// Errors complicate that. The error of a failed row shows the operator's whole input row, and must not depend on which
+// columns other views read. So operators that get partial rows hold their errors back. If there are any errors, the
+// operators run once more on the whole rows, only to report the errors.
 
 extension Worker {
     /// Says which parts of a node's rows are read downstream.
@@ -18,7 +21,7 @@ extension Worker {
 
     private static let wholeBatchesAfterError: Int = 64
 
-    /// What is read of the next batch of a node's rows; nil for all.
+    /// Returns which parts of each column are read downstream in the node's next batch, or nil if everything is read.
     package func needs(of id: OperatorID) -> [Need]? { entry(id).flatMap { nextNeeds(demand(of: $0)) } }
 
     private func nextNeeds(_ demand: Demand) -> [Need]? {
@@ -87,13 +90,15 @@ extension Worker {
         return needs
     }
 
-    /// Takes rows of a source that have what ``needs(of:)`` has named. `whole` gives the same rows with all values.
+    /// Takes partial rows of a source, which have the parts that ``needs(of:)`` has named. `whole` gives the same rows
+    /// with all values.
     package func push(_ delta: Delta, source: OperatorID, whole: () -> Delta) {
         guard let node: Node = entry(source) else { return }
         passPartialRows(of: node, { push(delta, source: source) }, whole: whole)
     }
 
-    /// Takes the whole rows later in the same epoch, if `whole` could not give them.
+    /// Reports the errors of partial rows later in the same epoch, if the `whole` closure of their push could not give
+    /// the whole rows.
     package func reportErrors(in whole: Delta, source: OperatorID) {
         guard let node: Node = entry(source) else { return }
         whole.forEachBatch { reportErrors($0, behind: node) }

@@ -1,7 +1,8 @@
 internal import CXXHash
 
-// The nodes and edges of a worker's running graph. A `Node` wraps one operator with all that the worker tracks for it:
-// its consumers, its place in the epoch's schedule, and its counters.
+// The nodes and edges of a worker's running graph of operators. A `Node` here is not a machine. It wraps one operator,
+// such as a filter or a join, with all that the worker tracks for it: its consumers, its counters, and its progress in
+// the current *epoch*, the step in which a batch of new records passes through the graph.
 
 extension Worker {
     /// The way from a node to one of its consumers.
@@ -33,7 +34,7 @@ extension Worker {
         var place: Int32?
         /// Whether it has still to flush.
         var isWaiting: Bool = false
-        /// For an active upsert: whether it had given no rows before the epoch.
+        /// For the operator of a table with a key, whether it had emitted no rows before this epoch.
         var wasEmpty: Bool = false
         /// The index that a lookup reads.
         var index: Node?
@@ -54,7 +55,7 @@ extension Worker {
         /// nil if the worker has no clock.
         var meter: Meter?
 
-        /// Set when the node's relations have been given up.
+        /// Set when the views that need the node have been given up, so that the node does no more work.
         let stop: StopFlag
         /// While the node builds only a slice of its state, the filter for each input. Otherwise the list is empty.
         var prefilters: [SlicePrefilter] = []
@@ -110,7 +111,7 @@ extension Worker {
         var stage: Int { feedsExchange ? depth : ExchangeMessage.lastStage }
         var position: Int64 { Schedule.position(stage: stage, rank: rank) }
 
-        /// Whether it gets and gives no more rows in this epoch.
+        /// Whether the node receives and emits no more rows in this epoch.
         var isDone: Bool { origins & schedule.origins == 0 || position < schedule.position }
     }
 }

@@ -1,9 +1,10 @@
-// Supports a *partial backfill*, which computes only a *slice* of a view's state again, such as one span of time. While
-// the slice is built, prefilters keep all other rows out of the operators. The new slice then replaces the same slice
-// of the running state. The merge uses the tables that snapshots write and read, so no operator needs code for it.
+// After a correction, often only a *slice* of a view's state must be computed again, such as a few keys or one span of
+// time. That is a *partial backfill*, and this file has the worker's part in it. While the slice is built, prefilters
+// keep all other rows out of the operators. The new slice then replaces the same slice of the running state. The merge
+// uses the `StateTable`s that snapshots write and read, so no operator needs code for it.
 
 extension Worker {
-    /// From now on, these nodes take only some rows.
+    /// From now on, each of these nodes takes only the rows in the given slices, of which there is one for each input.
     package func narrow(_ prefilters: [OperatorID: [RowSlice]]) throws(GraphError) {
         forgetDemands()
         for (id, slices) in prefilters {
@@ -27,7 +28,7 @@ extension Worker {
         return (view.id, spec.types)
     }
 
-    /// Stops a node whose state another node has taken. Barriers still pass.
+    /// Stops a node whose state another node has taken. Epochs still run to their end without it.
     package func retire(_ id: OperatorID) { nodes[id]?.stop.isSet = true }
 
     /// Merges a slice with the remaining state, between two epochs. Node `own` of `builder` has built the slice, and

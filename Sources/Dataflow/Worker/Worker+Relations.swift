@@ -1,6 +1,7 @@
-// Tracks which relations (tables, views and sinks) need each of a worker's operators, since views can share operators.
-// These relations, the operator's *readers*, get its row errors and are charged for its time and memory. A relation can
-// also be *given up*, which stops the operators that no other relation needs.
+// Views can share operators, such as a common join. This file tracks which relations (tables, views and sinks) need
+// each of a worker's operators. These relations, the operator's *readers*, get the errors of its failed rows, and are
+// charged for its time and memory. A relation can also be *given up*, for example when it exceeds its memory limit.
+// That stops the operators that no other relation needs.
 
 extension Worker {
     /// Decides where the row errors of changed nodes go: those of a table's operators go to the table, others to every
@@ -45,7 +46,8 @@ extension Worker {
         return found
     }
 
-    /// Whether the node's owner is its only reader, whoever reads its rows.
+    /// Whether only the node's owner counts as its reader, whichever relations consume its rows. That holds for the
+    /// output node of a view or sink, and for the nodes of a table.
     private func answersAlone(_ node: Node) -> Bool {
         switch node.spec.kind {
         case .view, .sink: true
@@ -71,8 +73,8 @@ extension Worker {
         if let clock { working?.since = clock() }
     }
 
-    /// Nanoseconds that were spent in this epoch on the rows of each relation; what several share counts for each. The
-    /// call that runs counts up to its last interruption.
+    /// The nanoseconds that were spent in this epoch on the rows of each relation. A shared operator counts for each of
+    /// its readers. The running operator counts up to its last interruption.
     package var timeByRelation: [RelationID: Int64] { timeByRelation { _ in true } }
 
     /// Like ``timeByRelation``, but without the operators that other relations need too, because these keep running if

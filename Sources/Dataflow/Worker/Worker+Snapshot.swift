@@ -1,6 +1,11 @@
-// Connects a worker's operators to snapshots. It lists their state as named tables, says which worker must restore each
-// table's rows, and restores the state before the first epoch. It also *spreads* nodes whose rows could not be assigned
-// to a worker otherwise, by putting an exchange in front of them (see `StateMove`).
+// Connects a worker's operators to snapshots, the saved state from which a node continues after a restart or a failure.
+// This file lists the operators' state as named tables, and says which worker must restore each table's rows. It
+// restores the state before the first epoch (step of the pipeline), either from files or by taking over a former
+// worker's operators in memory.
+//
+// Some operators keep rows whose columns do not tell which worker should have them. This file *spreads* such an
+// operator: it puts an exchange in front of it, which assigns each row to a worker by the hash of all columns (see
+// `StateMove`).
 
 extension Worker {
     /// The tables of all operators, between two epochs. An operator that was given up has none.
@@ -48,7 +53,7 @@ extension Worker {
         return names
     }
 
-    /// Where the rows lie that views and sinks read, by their names.
+    /// For each view and sink, how the rows that it receives are distributed over the workers.
     package var outputPlaces: [RelationID: StatePlacement] { outputPlaces(places) }
 
     private func outputPlaces(_ places: RowDistribution) -> [RelationID: StatePlacement] {
@@ -132,7 +137,8 @@ extension Worker {
         return places
     }
 
-    /// Before the first epoch: `load` gives these upsert tables their rows. The epoch passes them on as new ones.
+    /// Restores the rows of these tables with a key, which `load` supplies. Call it before the first epoch, which then
+    /// passes the rows downstream as if they were new.
     package func restore<Failure>(
         tables: Set<RelationID>, _ load: ([StateTable]) throws(Failure) -> Void
     ) throws(Failure) {

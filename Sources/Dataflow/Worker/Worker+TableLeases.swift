@@ -1,6 +1,7 @@
-// Lets two versions of a table with a key share one copy of the rows. The *lender* stores the rows, and the *borrower*
-// reads them through `BorrowedRows`. This file stops a borrower's operator when it is not needed, and moves the rows to
-// the borrower when the two swap roles.
+// When a user changes the columns of a table with a primary key, the old and the new version of the table exist side by
+// side for a while, and share one copy of the rows. The *lender* stores the rows, and the *borrower* reads them through
+// `BorrowedRows`. This file stops a borrower's operator when it is not needed, and moves the rows to the borrower when
+// the two swap roles.
 
 extension Worker {
     /// Notes that a table has begun to borrow. Its operator goes on only if it has columns that the lender lacks.

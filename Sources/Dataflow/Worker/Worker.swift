@@ -1,5 +1,9 @@
-/// One worker's instance of the dataflow graph. It runs all operators, but only for the vnodes (ranges of key hashes)
-/// that it owns, and sends other rows to their owners.
+/// The engine that computes views. It holds a graph of operators, such as filters, joins and aggregates, and passes
+/// changes of rows through the graph in numbered steps, called *epochs*. Each worker thread has its own instance of the
+/// same graph, and handles only the vnodes (ranges of key hashes) that it owns. *Exchange* operators send other rows to
+/// their owners. A *node* here is one operator in the graph.
+///
+/// This file has the worker's fields, and installs, replaces and removes operators. Extensions run the epochs.
 ///
 /// A worker is synchronous and single-threaded, and sends nothing itself. Its caller runs an epoch in these steps:
 /// ``beginEpoch(watermarks:clock:changed:)``; any number of ``push(_:source:)`` and ``receive(_:)`` in any order;
@@ -19,7 +23,8 @@ package final class Worker {
     var nodes: [OperatorID: Node] = [:]
     /// The ids of the nodes, in topological order.
     var order: [OperatorID] = [] { didSet { entries = [] } }
-    /// The nodes at which rows have come in, by the last bits of their ids. So a batch needs no dictionary.
+    /// A cache of the nodes at which rows come in, indexed by the last bits of their ids, so that a batch needs no
+    /// dictionary.
     private var entries: ContiguousArray<Node?> = []
     /// Caches ``places``.
     var knownPlaces: RowDistribution?
@@ -70,8 +75,8 @@ package final class Worker {
     package var activity: WorkerActivity?
     /// Before this time, small batches need no ``pause``.
     var pausesAt: Int64 = .min
-    /// Whether semi and anti joins may look up their left rows in tables. Release 0.6.0 expects these rows in snapshots
-    /// and moves.
+    /// Whether semi and anti joins may look up their left rows in tables, instead of storing them. Dataprism 0.6.0
+    /// expects these rows in snapshots and in state that moves between workers.
     ///
     /// Once a worker has operators, it may only go from false to true, between two epochs.
     package var looksUpCountedRows: Bool = true {
@@ -110,7 +115,7 @@ package final class Worker {
     /// For each vnode, whether this worker owns it.
     var ownVNodes: [Bool] { owners.map { Int($0) == index } }
 
-    /// The owner of the empty key has the global aggregates.
+    /// The hash of a key without columns. The worker that owns this key computes the aggregates without `GROUP BY`.
     static let emptyKeyHash: UInt64 = KeyEncoder(types: [], equality: .sql).encode([], count: 1).hash(at: 0)
     var ownsEmptyKey: Bool { KeyOwners(owners, split: split).worker(ofHash: Self.emptyKeyHash) == index }
 

@@ -7,8 +7,9 @@ internal import Session
 // The statements with which operators steer and inspect connectors: `ALTER SOURCE`, `SHOW OFFSETS`, `CHECK CONNECTOR`
 // and `SHOW CONNECTIONS`. A connector is the code that reads from, or writes to, an external system.
 
-/// The statement `ALTER SOURCE name PAUSE | RESUME | RESET`. It pauses a source, resumes a paused or stopped one, or
-/// lets a source read everything again.
+/// The statement `ALTER SOURCE name PAUSE | RESUME | RESET`. It pauses a source (a table that a connector fills),
+/// resumes a paused or stopped source, or lets a source read everything again. The command is stored in the catalog as
+/// an *order*, which the tasks that read the source then follow.
 struct OrderSource: CustomStatement {
     static let form: String = "ALTER SOURCE name PAUSE | RESUME | RESET"
     private let name: NameSyntax
@@ -30,7 +31,7 @@ struct OrderSource: CustomStatement {
 
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
         let source: Relation = try binder.relation(name, "source") { $0.schema != nil }
-        // A reset can double rows, so operators may not order it.
+        // A reset can duplicate rows, so it takes the source's owner. The right to pause and resume is not enough.
         return .action(
             "ALTER SOURCE ... \(verb.rawValue)", needs: [verb == .reset ? .own(source.id) : .steer(source.id)]
         ) {
@@ -120,6 +121,7 @@ struct OrderSource: CustomStatement {
     }
 }
 
+/// The statement `ALTER SOURCE name SET (…)` or `RESET (…)`, which changes a source's options.
 struct SetSourceOptions: CustomStatement {
     static let form: String = "ALTER SOURCE name {SET | RESET} (option, …)"
     private let alteration: ColumnAlteration
@@ -133,6 +135,7 @@ struct SetSourceOptions: CustomStatement {
     }
 }
 
+/// The statement `SHOW OFFSETS`, which lists the next offset that a source reads in each partition of its Kafka topic.
 struct ShowOffsets: CustomStatement {
     static let form: String = "SHOW OFFSETS FROM source"
     private let name: NameSyntax
@@ -234,6 +237,7 @@ struct CheckConnector: CustomStatement {
     }
 }
 
+/// The statement `SHOW CONNECTIONS`, which lists the named connections and the relations that use them.
 struct ShowConnections: CustomStatement {
     static let form: String = "SHOW CONNECTIONS"
     private static let columns: [(name: String, type: DataType)] = [
@@ -243,7 +247,7 @@ struct ShowConnections: CustomStatement {
     init(_ parser: inout StatementParser) throws(Failure) {}
 
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
-        // A relation may have this name.
+        // If a relation is called `connections`, the statement shows that relation instead.
         guard binder.catalog.relation("connections", in: nil) == nil else { return try binder.show("connections") }
         var action: Action = Action(name: "SHOW CONNECTIONS", needs: [.logIn], isReadOnly: true) {
             [catalog = binder.catalog] context in

@@ -2,8 +2,9 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-/// The statement `CREATE EXTENSION vector`. The type `vector` is always available, so the statement installs nothing.
-/// It is accepted because applications run it first.
+/// The statement `CREATE EXTENSION vector`. Applications written for PostgreSQL run it before they use the type
+/// `vector`. That type is built into Dataprism, so the statement is accepted and installs nothing. Other extensions are
+/// refused.
 struct CreateExtension: CustomStatement {
     static let form: String = "CREATE EXTENSION [IF NOT EXISTS] vector"
 

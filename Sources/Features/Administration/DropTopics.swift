@@ -28,7 +28,7 @@ struct DropTopic: CustomStatement {
     }
 }
 
-/// Lets Dataprism trim and delete a topic in Kafka that it has not made.
+/// The statement `ADOPT TOPIC`, which lets Dataprism trim and delete a topic in Kafka that Dataprism has not created.
 struct AdoptTopic: CustomStatement {
     static let form: String = "ADOPT TOPIC name"
 
@@ -44,6 +44,7 @@ struct AdoptTopic: CustomStatement {
     }
 }
 
+/// The statement `DROP UNREAD TOPICS`, which deletes the topics that no table reads, without naming them.
 struct DropUnreadTopics: CustomStatement {
     static let form: String = "DROP UNREAD TOPICS"
 

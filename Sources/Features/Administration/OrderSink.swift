@@ -4,8 +4,11 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-/// The statement `ALTER SINK name PAUSE | RESUME | SKIP`. It pauses a sink, resumes a paused or suspended one, or skips
-/// the row that the sink's target refuses.
+/// The statement `ALTER SINK name PAUSE | RESUME | SKIP`. A sink writes the changes of a table or view to another
+/// system, its *target*. The statement pauses a sink, resumes a paused, stopped or suspended sink, or skips the row
+/// that the target refuses and that holds the sink up.
+///
+/// The command is stored in the catalog as an *order*, which the running sink then follows.
 struct OrderSink: CustomStatement {
     static let form: String = "ALTER SINK name PAUSE | RESUME | SKIP"
     private let name: NameSyntax
@@ -70,7 +73,7 @@ struct OrderSink: CustomStatement {
             return "sink \"\(sink.name)\" stays paused: \(reason)"
         }
         if await status(of: sink, context)?.state == .stopped {
-            // Any order lets a sink that has failed try again.
+            // Storing any order, even an unchanged one, makes a failed sink try again.
             if !isPaused { try await order(sink, context) { _ in } }
             try await Task.sleep(for: retryTimeout)
             guard let status: ConnectorStatus = await status(of: sink, context), status.state == .stopped else {

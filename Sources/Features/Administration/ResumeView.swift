@@ -3,7 +3,9 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-/// The statement `ALTER MATERIALIZED VIEW name RESUME`, which lets a suspended view continue.
+/// The statement `ALTER MATERIALIZED VIEW name RESUME`. Dataprism *suspends* a view, that is, stops updating it, if the
+/// view endangers the others, for example by outgrowing its memory. Once the cause is fixed, a user runs this statement
+/// to let the view continue.
 struct ResumeView: CustomStatement {
     static let form = "ALTER MATERIALIZED VIEW name RESUME"
     private let ifExists: Bool

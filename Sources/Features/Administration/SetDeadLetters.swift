@@ -2,8 +2,9 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-/// The statement `ALTER TABLE name SET (dead_letters = …)`, which says whether a table's dead letters expire with its
-/// retention or stay for ever.
+/// The statement `ALTER TABLE name SET (dead_letters = …)`. A table's *dead letters* are the records that it has
+/// refused, kept with the reason. The statement says whether they are deleted when the table's retention deletes old
+/// records, or stay for ever. PostgreSQL's storage parameters, which have the same syntax, are accepted and ignored.
 struct SetDeadLetters: CustomStatement {
     static let form: String = "ALTER TABLE name SET (dead_letters = 'retention' | 'forever')"
     private let name: NameSyntax

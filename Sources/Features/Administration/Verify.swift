@@ -5,9 +5,10 @@ internal import Log
 internal import SQL
 internal import Session
 
-/// The statement `VERIFY`. It computes views again and compares the result with their rows, and it compares sources and
-/// sinks with the external systems that they read and write. Its answer has a row for each view, or for each key that
-/// differs.
+/// The statement `VERIFY`, with which a user checks that Dataprism's results are right. It computes views again and
+/// compares the result with their stored rows, and it compares sources and sinks with the external systems that they
+/// read and write. `WITH REPAIR` also repairs the named sources and sinks. The answer has a row for each relation, or
+/// for each key that differs.
 struct Verify: RowStatement {
     static let form: String = "VERIFY [name, …] [WITH REPAIR]"
     static var resultColumns: [ColumnSchema]? { columns }

@@ -3,8 +3,10 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-/// Ends an `ADD PRIMARY KEY` that a release before 0.7.0 has begun, so that its client gets an answer. That job copies
-/// the table to a new topic and leaves the table's own topic as it is, so ending it loses no record.
+/// Before Dataprism 0.7.0, `ADD PRIMARY KEY` ran as a background job that copied the table's records to a new topic of
+/// the log. A cluster may be upgraded while such a job is running, and the new software cannot finish the job. This
+/// workflow marks the job as failed, so that its client gets an answer. The job has left the table's own topic as it
+/// is, so ending the job loses no record.
 struct AbandonedKeyJob: Workflow {
     static var record: (JobRecord) -> FeatureRecord? { \.feature }
     let sessions: Sessions

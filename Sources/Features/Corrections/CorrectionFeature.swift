@@ -3,8 +3,9 @@ package import Dataflow
 package import SQL
 package import Session
 
-/// Registers the statements and jobs that correct data after it has reached the log: amending records, replaying views,
-/// and erasing records for good.
+/// Registers the statements and background jobs that correct data after it has reached the log: *amending* a table
+/// (cancelling accepted records, or admitting refused records), *replaying* views (computing them again), and erasing
+/// records for good. It also gives sessions the entry points with which they make amendments themselves.
 package struct CorrectionFeature: AmendingFeature {
     package let statements: [any CustomStatement.Type] = [
         Replay.self, Backfill.self, RetryLetters.self, CorrectLetters.self, DismissLetters.self, UndoAmendment.self,

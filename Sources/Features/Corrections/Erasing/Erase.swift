@@ -4,8 +4,9 @@ internal import Log
 internal import SQL
 internal import Session
 
-/// The statement `ERASE FROM`, which removes records for good. Without `CONFIRM`, it only counts them. Its condition is
-/// never stored, because it may contain the data to be erased. ``Erasure`` carries the statement out.
+/// The statement `ERASE FROM`, which removes records for good, for example when a person demands that their data be
+/// deleted. Without `CONFIRM`, it only counts the records. Its condition is never stored, because it may contain the
+/// data to be erased. This type parses and checks the statement, and ``Erasure`` carries it out.
 struct Erase: RowStatement {
     static let form: String = "ERASE FROM table WHERE condition [CONFIRM [ACCEPT LOSS]]"
     static var resultColumns: [ColumnSchema]? { columns }
@@ -45,7 +46,7 @@ struct Erase: RowStatement {
                 let rows: [[Datum]] = isConfirmed ? try await erasure.run() : try await erasure.preview()
                 return StatementResult(.rows(Rows(Self.columns, rows), of: .show))
             } catch let error as QueryError {
-                // The message may quote a value.
+                // The original message is dropped, because it may quote a value that is to be erased.
                 throw SessionError(.execution, error.code, "the condition fails for a record; nothing was erased")
             }
         }

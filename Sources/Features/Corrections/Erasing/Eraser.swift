@@ -5,8 +5,13 @@ internal import Log
 internal import SQL
 internal import Session
 
-/// Carries out one step of an erasure, which removes records for good from the log, the views and the snapshots.
-/// ``ErasureWorkflow`` decides which step is due, and this type does the I/O. It runs on the driver's node.
+/// Carries out one step of an *erasure*: after `ERASE FROM`, records such as a person's data must vanish for good from
+/// the log, the views and the snapshots. ``ErasureWorkflow`` decides which step is due, and this type does the I/O. It
+/// runs on the driver, the one node that directs the cluster's processing.
+///
+/// The steps delete the records' rows, add an *amendment* (a correction that makes the records no longer count for
+/// their table), replace the snapshots, and at last overwrite the records in the log. A *tombstone* is a record that
+/// deletes the row of a key.
 struct Eraser: Sendable {
     private let head: JobRecord.Head
     private let erasure: ErasureRecord.Work
@@ -51,6 +56,8 @@ struct Eraser: Sendable {
         }
     }
 
+    /// Deletes the records' rows, and notes in `attempt` which records are rows and which are tombstones, and which
+    /// texts they contain.
     private func find(_ attempt: inout ErasureWorkflow.Attempt) async throws {
         guard let table, let schema: TableSchema = table.schema else {
             return attempt.found = (erasure.records, OffsetSet(), OffsetSet())
@@ -75,6 +82,7 @@ struct Eraser: Sendable {
         attempt.texts = texts
     }
 
+    /// Waits for the sinks to write the deletions, erases their matching dead letters, and replaces the snapshots.
     private func replaceSnapshots(_ attempt: inout ErasureWorkflow.Attempt) async throws {
         // Once the changes have settled, the amendment has taken effect, so the sinks have received its deletions.
         if !catalog.sinks(over: erasure.topic).isEmpty { try await services.settleChanges() }
@@ -93,6 +101,8 @@ struct Eraser: Sendable {
         attempt.hasReplacedSnapshots = true
     }
 
+    /// Overwrites the records in the log, and erases the stored answers of recorded functions that no row uses any
+    /// more.
     private func overwrite(_ attempt: inout ErasureWorkflow.Attempt) async throws {
         let schema: TableSchema? = table?.schema
         var unread: [String: OffsetSet] = erasure.unreadRecords ?? [:]
@@ -150,8 +160,8 @@ struct Eraser: Sendable {
         guard let interval: Duration = sinks.map({ services.connectors.interval(of: $0) }).max() else { return [] }
         var open: [String] = sinks.map { catalog.name(of: $0.relation) }
         let epoch: Epoch = await services.status(isBrief: false).committedEpoch
-        // A busy sink always has a backlog. It has written the deletions with this batch, and forgets them with the
-        // next.
+        // A busy sink always has a backlog, so an empty backlog cannot be the only test. The first batch that reaches
+        // `epoch` writes the deletions, and the sink forgets them with its next batch.
         var reached: [String: Epoch] = [:]
         for limit in [Self.waitLimit, interval] {
             await services.statusWatch().wait(atMost: limit) {

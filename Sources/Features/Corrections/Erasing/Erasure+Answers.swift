@@ -5,8 +5,10 @@ internal import Log
 internal import SQL
 internal import Session
 
-// Extends an erasure to recorded functions, whose arguments and answers are stored in the log. Those arguments may hold
-// copies of the erased data, so answers that no row uses any more are erased too.
+// `ERASE FROM` removes records, such as a person's data, for good. But a view may have passed that data to a *recorded
+// function*: a call of a model or service whose arguments and answers are stored in the log. This file extends an
+// erasure to these copies. It erases the stored answers that no row uses any more, and describes for the user the
+// copies that it cannot remove.
 
 extension Catalog {
     /// The recorded functions that may have got arguments from a topic's records.
@@ -33,7 +35,8 @@ extension Catalog {
 
 extension Sessions {
     /// Erases all answers that no row uses, because nothing says which record an argument came from. Call this after
-    /// the rows are erased. Each function gets an erasure of its own. Returns the reasons why these are not finished.
+    /// the rows are erased. Each function gets an erasure of its own. Returns the reasons why any of these erasures is
+    /// not finished.
     func eraseAnswers(by user: String, of topic: String, texts: Set<String>, _ catalog: Catalog) async throws
         -> [String]
     {

@@ -5,8 +5,10 @@ internal import Log
 internal import SQL
 internal import Session
 
-// Extends an erasure to the history of definitions. A former definition may quote a person's data, such as in a view's
-// condition or in a seed. So each quoted text that occurs only in the erased rows is removed from the history too.
+// `ERASE FROM` removes records, such as a person's data, for good. But Dataprism also keeps a history of the SQL
+// definitions of tables and views, and a former definition may quote that data, as in
+// `WHERE email <> 'ann@example.com'` or in a seed (a project's file of reference data). This file finds each quoted
+// text that occurs only in the erased rows, removes it from the history, and reports the copies that remain.
 
 extension Erasure {
     /// What an erasure has found in definitions.

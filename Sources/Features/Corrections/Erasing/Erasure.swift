@@ -5,8 +5,12 @@ internal import Log
 internal import SQL
 internal import Session
 
-/// The first half of an ``Erase``, which runs in the client's session. It finds the records to erase, and stores their
-/// offsets. The driver's ``ErasureWorkflow`` then removes them.
+/// The first half of `ERASE FROM` (``Erase``), which removes records, such as a person's data, for good. This half runs
+/// in the client's session. ``preview()`` only counts what would be erased. ``run()`` finds the records, and stores
+/// their offsets in the catalog as a job. The second half, ``ErasureWorkflow``, then removes them in the background.
+///
+/// ``run()`` waits for that job, and returns the statement's answer: how much was erased, and where copies may remain
+/// that Dataprism cannot remove, such as in backups or in the systems that sinks write to.
 struct Erasure: Sendable {
     let table: Relation
     let search: RecordSearch
@@ -38,8 +42,8 @@ struct Erasure: Sendable {
         await services.catalog().0.references(to: [], of: table).compactMap(\.key.child.table.schema)
     }
 
-    /// An erasure takes no action of a foreign key. A cascade would only delete the referring rows, and keep their
-    /// records.
+    /// Throws if rows of other tables still refer to the rows to be erased. An erasure does not run a foreign key's
+    /// action, because a cascade would only delete the referring rows, and keep their records in the log.
     private func refuseOrphans() async throws {
         let children: [TableSchema] = await referringTables()
         guard !children.isEmpty else { return }
@@ -186,12 +190,13 @@ struct Erasure: Sendable {
         return nil
     }
 
-    /// An erasure drops the staged and the previous versions that have read its records. This waits until they have
-    /// their rows again, so that the client's next statement finds them.
+    /// A release (a deployed change of the pipeline's SQL) may keep staged or previous versions of views. An erasure
+    /// drops the versions that have read its records. This method waits until they are built again, so that the
+    /// client's next statement finds them.
     private func awaitOtherVersions(droppedSince before: Catalog) async throws(SessionError) {
         let watch: EventWatch = services.watch(of: .catalog)
         func isBeingBuilt(_ id: RelationID) async -> Bool {
-            // A version that will get no rows is the concern of its release.
+            // If a version will never get its rows, its release deals with that, so the erasure does not wait.
             do throws(CoordinationError) { return try await services.isBeingBuilt(id) } catch { return false }
         }
         while true {
@@ -225,6 +230,8 @@ struct Erasure: Sendable {
         return copies
     }
 
+    /// Describes the places outside the erasure's reach that may keep copies. `embedded` is false if the log is in
+    /// Kafka.
     private func otherCopies(_ catalog: Catalog, embedded: Bool) async -> [String] {
         var copies: [String] = []
         for topic in embedded ? [] : [schema.topic, schema.formerTopic].compactMap({ $0 }) {

@@ -5,18 +5,25 @@ internal import Log
 package import SQL
 internal import Session
 
-/// The second half of an ``Erase``: the steps that remove the records, once ``Erasure`` has found them.
+/// The second half of `ERASE FROM` (``Erase``), which removes records, such as a person's data, for good. Once
+/// ``Erasure`` has found the records, this background job removes their rows from the table and its views, replaces the
+/// snapshots, and overwrites the records in the log. It decides which step is due, and ``Eraser`` performs the step.
+///
+/// An *amendment* is a correction that makes records no longer count for their table. A *tombstone* is a record that
+/// deletes the row of a key. A *release* is a deployed change of the pipeline's SQL, which may keep other versions of
+/// the table and its views.
 ///
 /// The workflow knows only the records' offsets, and each step can be repeated. So after a crash it begins again, and
 /// skips the steps that the catalog shows as done. docs/decisions/0040-erasing.md has the reasons for the order of the
 /// steps.
 struct ErasureWorkflow: Workflow {
     enum Step: Equatable, Sendable {
-        /// Deletes the rows of a table with a key, and finds out what the records are.
+        /// Deletes the rows of a table with a key, and sorts the records into rows and tombstones.
         case deleteRows
         /// Builds the table and its readers again, without these records.
         case rebuild(OffsetSet)
-        /// Drops other versions that have the rows. Releases build theirs again afterwards.
+        /// Drops other versions of the table and its views that have the rows. Their releases build them again
+        /// afterwards.
         case makeWay([CatalogOperation])
         /// Adds an amendment that changes no row.
         case amend(Amendment.Kind, OffsetSet)

@@ -1,8 +1,13 @@
 internal import Dataflow
 internal import Log
 
-/// The range of records that a table has received under one primary key. A table's key can change, and only the key of
-/// a period tells which of the period's records are versions of the same row.
+/// To erase a row for good, `ERASE FROM` must also find the records of the row's former versions, which have the same
+/// primary key. But a user may have changed the table's key in the meantime. So ``RecordSearch`` divides the log into
+/// *periods*, and searches each under its own key. This type is one period: the range of records that a table has
+/// received under one primary key.
+///
+/// The periods follow from the table's *amendments*, the corrections that cancel (*void*) some records and admit
+/// others. A change of the key is an amendment that voids the period's records, and admits copies of the table's rows.
 struct KeyPeriod {
     /// A version of the table that has this key.
     var table: TableSchema
@@ -64,7 +69,7 @@ extension TableSchema {
     /// never count again, because an amendment with an erased row cannot be undone.
     func withReplaced(_ found: OffsetSet) -> OffsetSet {
         (amendments ?? []).reversed().reduce(found) { all, amendment in
-            // The former key tells which records a copy stands for.
+            // A change of the key is left out, because the former key tells exactly which records a copy stands for.
             let replaces: Bool = amendment.kind != .rekey && amendment.admitted.overlaps(all)
             return replaces ? OffsetSet(joining: [all, amendment.void]) : all
         }

@@ -5,10 +5,16 @@ internal import Log
 internal import Reading
 internal import Session
 
-/// Finds all records in the log that an ``Erase`` must remove, such as those about one person. These include the
-/// records that no longer count for the table: former versions of rows, and refused or void records.
+/// Finds all records in the log that `ERASE FROM` (``Erase``) must remove, such as those about one person. Running the
+/// statement's condition over the table is not enough, because the log also has records that no longer count for the
+/// table: former versions of rows, refused records, and records that a correction has cancelled (*void* records). A
+/// record that cannot be decoded is searched for the condition's texts instead.
 ///
-/// Partition *p* of the topic that the table was copied from has the number −1 − *p* here.
+/// A table's primary key can change, so the search goes through each *period* of one key (``KeyPeriod``). A *tombstone*
+/// is a record that deletes the row of a key.
+///
+/// If the table was copied from another topic, that topic is searched too. Its partition *p* has the number −1 − *p*
+/// here.
 struct RecordSearch: Sendable {
     let table: TableSchema
     /// The query that returns all of the source's columns, for the rows that meet the condition.
@@ -107,8 +113,9 @@ struct RecordSearch: Sendable {
         return keys
     }
 
-    /// Adds the versions that rows have had in an earlier period: those of the rows whose copies go, and of the rows
-    /// that were found in that period. Without a key, the record of a copy is known by its values.
+    /// Adds the former versions of rows from an earlier period. A change of the key copies all rows into the next
+    /// period, so these are the rows whose copies are being erased, and the rows that were found in the period itself.
+    /// If the period has no key, the original of a copy is recognised by its values.
     private func addVersions(
         underFormerKey period: KeyPeriod, to found: inout Found, _ services: CorrectionServices
     ) async throws {
@@ -142,7 +149,8 @@ struct RecordSearch: Sendable {
         }
     }
 
-    /// Adds the records of each key up to the end of the row that was found, and those of that row's former keys.
+    /// Adds the records of each key, up to the deletion of the row that was found. If that row had other keys before,
+    /// the records under these keys are added too.
     private func addVersions(
         of keys: Set<[UInt8]>, deleted: Set<[UInt8]>, in period: KeyPeriod, to found: inout Found,
         _ services: CorrectionServices
@@ -253,7 +261,8 @@ struct RecordSearch: Sendable {
         }
     }
 
-    /// Whether each record that passes has one of the condition's texts. A number alone says nothing in another table.
+    /// Whether every record that meets the condition contains one of the condition's texts. Only then can other topics
+    /// be searched, because a number alone identifies nothing in another table.
     var namesText: Bool { Self.namesText(namingCondition) }
 
     private static func namesText(_ condition: Expression) -> Bool {
@@ -445,8 +454,9 @@ extension Datum {
 }
 
 extension RowService {
-    /// Returns the records that are erased in the archive, although this table does not know it. A restored log reads
-    /// its original's files. If the original has erased records since, the restored views still have their rows.
+    /// Returns the records that are erased in the archive's files, although this table does not know it. That happens
+    /// in a cluster that was restored from a backup, and reads the original cluster's archive. If the original has
+    /// erased records since the backup, the restored views still have their rows.
     func erasedElsewhere(_ table: TableSchema) async throws -> [Int: [Int64]] {
         guard table.isArchived else { return [:] }
         let known: OffsetSet = table.erased

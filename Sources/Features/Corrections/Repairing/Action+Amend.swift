@@ -4,16 +4,21 @@ internal import Log
 internal import SQL
 internal import Session
 
-// Carries out amendments. An amendment corrects a table's history: it cancels accepted records, or admits refused ones.
-// It runs as a release: the table gets a new version that has the amendment, and so does each relation that reads the
-// table.
+// Carries out *amendments*. When a user corrects a table's history, for example by deleting wrong records or retrying
+// refused records, the log itself is not changed. Instead the table gets an amendment, which cancels (*voids*) or
+// admits some records, and everything that was computed from the table is built again.
+//
+// That runs as a *release*, in which new versions of the table and of its readers are built beside the old versions,
+// and then switched to. This file numbers an amendment, drafts and runs its release, and refuses it if rebuilding would
+// lose results whose records are deleted.
 
 extension Action.Context {
     /// If an amendment changes more records than this, views are rebuilt completely instead of only for the changed
     /// keys.
     private static let narrowedMax: Int64 = 200_000
 
-    /// Gives tables their amendments, all or none. Returns what to tell the client, once queries see it.
+    /// Applies the amendments of all these tables, or of none. Returns the notice for the client, once queries see the
+    /// change.
     func amend(_ tables: [AmendedTable], acceptsLoss: Bool) async throws(SessionError) -> String {
         let (draft, told): (ReleaseDraft, String) = try await draft(
             of: tables, await services.catalog().0, narrows: tables.count == 1, acceptsLoss: acceptsLoss)

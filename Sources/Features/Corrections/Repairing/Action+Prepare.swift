@@ -6,8 +6,9 @@ internal import Reading
 internal import SQL
 internal import Session
 
-// The first phase of an amendment, which is a correction of records that are already in the log. This phase checks that
-// the amendment is allowed, and appends the replacement rows. The rows count only once `amend` has run.
+// The first phase of an *amendment*, a correction that cancels records which are already in the log, and may replace
+// them with new rows, as an `UPDATE` does. This phase checks that the amendment is allowed, and appends the replacement
+// rows to the log. These rows count only after the second phase, `amend`, has rebuilt the table and its views.
 
 extension Action.Context {
     /// Runs all checks that can refuse the amendments, and then appends their new rows. No reader sees these rows yet.
@@ -15,7 +16,8 @@ extension Action.Context {
         let catalog: Catalog = await services.catalog().0
         let emptied: [RelationID] = all.filter { $0.kind == .truncate }.map(\.table.id)
         for own in all {
-            // A version that is gone has no owner.
+            // The table's version may have been replaced meanwhile. Say so, because the check of ownership below would
+            // only find no owner.
             guard catalog[own.table.id] != nil else {
                 throw SessionError.changedMeanwhile("\"\(own.table.name)\"")
             }

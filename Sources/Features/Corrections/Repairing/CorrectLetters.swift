@@ -7,9 +7,12 @@ internal import SQL
 internal import Session
 internal import Synchronization
 
-// The statements that deal with a table's dead letters, which are the records that the table has refused: `RETRY`,
-// `CORRECT` and `DISMISS DEAD LETTERS`, and `BACKFILL`. They work through amendments, which cancel or admit records in
-// the log, so `UNDO AMENDMENT` is here too.
+// The statements that deal with a table's *dead letters*, the records that the table has refused, for example as
+// malformed or late. `RETRY DEAD LETTERS` and `BACKFILL` admit such records after all, `CORRECT DEAD LETTERS` replaces
+// them with corrected records, and `DISMISS DEAD LETTERS` discards them. A letter is *open* until one of these
+// statements *closes* it.
+//
+// The statements work through *amendments*, which cancel or admit records in the log, so `UNDO AMENDMENT` is here too.
 
 /// The parsing and binding that RETRY, CORRECT, DISMISS and BACKFILL have in common. Each of these statements closes
 /// the dead letters that it names.
@@ -87,7 +90,8 @@ private struct Letters {
     /// Returns the offsets of the letters that are still open. A letter that was closed a moment ago may still be
     /// listed.
     private func offsets(_ batches: [Delta], at column: Int = 0) -> OffsetSet {
-        // A new key copies the open letters together with the rows.
+        // A change of the primary key copies the open letters together with the rows, so the letters that it admits are
+        // still open.
         let closed = OffsetSet(
             joining: (schema.amendments ?? []).flatMap { $0.kind == .rekey ? [$0.void] : [$0.void, $0.admitted] })
         var found: [Int: [Int64]] = [:]
@@ -101,7 +105,8 @@ private struct Letters {
     func dismiss() async throws -> (Int64, String?) {
         let void: OffsetSet = offsets(rows)
         guard !void.isEmpty else { return (0, nil) }
-        // The other version may have accepted these records.
+        // While a release (a deployed change of the pipeline's SQL) keeps another version of the table, nothing can be
+        // dismissed, because that version may have accepted these records.
         let catalog: Catalog = await context.services.catalog().0
         if let release: Release = catalog.releases.kept.first(where: {
             ($0.isOpen || $0.keep > 0) && $0.ids.contains(table.id)
@@ -118,7 +123,8 @@ private struct Letters {
             guard case .sink(let sink) = $0.kind, sink.deadLetters == .ofTable else { return false }
             return catalog[sink.id]?.dependencies.contains(table.id) == true
         }
-        // A sink gets what differs in a new version of the table.
+        // A sink that exports these dead letters learns of their removal only from a new version of the table, so the
+        // table is built again.
         if isWritten, table.cut == nil {
             let deletion: AmendedTable = try await context.numbered(Amendment(.delete, void: void), of: table)
             _ = try await context.amend([deletion], acceptsLoss: acceptsLoss)
