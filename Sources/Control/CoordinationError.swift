@@ -1,4 +1,6 @@
-/// Why the node runtime refused or failed.
+/// The error that a node's runtime throws when it refuses or fails a request, such as a change of the catalog, an
+/// append or a query. The ``Code`` lets callers decide whether to retry and what to tell the client. The error is
+/// `Codable`, so that it can travel from one node to another.
 package struct CoordinationError: Error, Hashable, Sendable, Codable, CustomStringConvertible {
     package enum Code: String, Sendable, Codable, CaseIterable {
         /// The catalog version is not the one that the change expects.
@@ -23,7 +25,8 @@ package struct CoordinationError: Error, Hashable, Sendable, Codable, CustomStri
         case indefinite
         /// Another coordinator has taken over, or this one is stopping.
         case stopped
-        /// The work belongs to a generation that is over or has lost a node. Another generation takes over.
+        /// The work belongs to a generation (an assignment of work to nodes) that is over or has lost a node. Another
+        /// generation takes over.
         case superseded
         /// A needed source can no longer be read.
         case sourceFailed

@@ -2,7 +2,9 @@ package import Log
 package import Logging
 internal import Synchronization
 
-/// The fields of every log line of a node: its incarnation, its generation and its newest committed epoch.
+/// Adds three fields to every line that a node logs, so that the logs of several nodes can be lined up: the node's
+/// identity, the number of the current assignment of work (the generation), and the newest committed step of the
+/// pipeline (the epoch). The node sets the values as they change.
 package final class LogFields: Sendable {
     private struct Values {
         var node = ""

@@ -1,7 +1,8 @@
 package import Actors
 package import Dataflow
 
-/// The settings of a node's runtime: its threads, limits, timeouts and storage locations.
+/// The settings of a node's runtime: its threads, limits, timeouts and storage locations. They are fixed when the node
+/// starts. Several concern epochs, the numbered batches in which the pipeline processes its input.
 package struct RuntimeConfiguration: Sendable {
     /// The number of worker threads, usually one for each core.
     package var workers: Int
@@ -63,7 +64,7 @@ package struct RuntimeConfiguration: Sendable {
     /// Sinks and sources that stay stopped.
     package var holds = Holds()
 
-    /// How long the hold of a reader counts after its process has ended.
+    /// How long a reader's reservation of snapshots and records stays in force after its process has ended.
     package var holdTime: Duration = .seconds(60)
 
     /// Whether the pipeline is paused: nothing is read, computed or written. A cluster's nodes also say so in their
@@ -93,7 +94,7 @@ package struct SnapshotSettings: Sendable {
     package var kept: Int
     /// While all snapshots in a folder take more bytes than this, daily snapshots are deleted, oldest first.
     package var bytesMax: Int?
-    /// Whether snapshots are only read, as in a drill. None is then made, deleted or imported.
+    /// Whether snapshots are only read, as in a test restore. None is then made, deleted or imported.
     package var isReadOnly = false
 
     package static let keptDefault = 3

@@ -1,8 +1,13 @@
 internal import Cluster
 package import Dataflow
 
-// Questions about releases that the checks of catalog changes need. A release builds new versions of relations beside
-// the versions that serve queries, and then switches the names over.
+// A release is a deployed change of the pipeline's SQL. It builds new versions of tables, views and sinks beside the
+// versions that serve queries, and then switches the names over. The release is open until that switch, and each
+// relation that it changes is one of its members.
+//
+// The code that checks and applies a change of the catalog must treat releases specially. These helpers tell it whether
+// a relation belongs to an open release, whether another open release is in the way, which versions must be built
+// again, and whether a change switches versions.
 
 extension CatalogState {
     /// Whether the relation is a new version that has never served.
@@ -10,7 +15,8 @@ extension CatalogState {
         standsBy(id) && releases.open.contains { $0.members.contains { $0.new?.id == id } }
     }
 
-    /// Returns why an earlier build, which allows only one open release, refuses this release, or nil if it does not.
+    /// Returns why this release is refused under the rule of earlier Dataprism versions, which allow only one open
+    /// release at a time. Returns nil if no other release or replay is in the way.
     func obstacle(to release: Release) -> String? {
         let open: [JobRecord] = releases.jobs.filter { $0.release?.isOpen == true || $0.replay?.state == .replaying }
         guard release.isOpen, let other: JobRecord.Head = open.map(\.head).first(where: { $0.number != release.number })
@@ -36,7 +42,7 @@ extension Release {
 extension [CatalogOperation] {
     var onlyCreate: Bool { allSatisfy { if case .create = $0 { true } else { false } } }
 
-    /// Whether these operations let other versions serve, or give a sink another input.
+    /// Whether these operations make other versions of relations serve queries, or give a sink another input.
     package var switchVersions: Bool {
         contains { operation in
             switch operation {

@@ -1,6 +1,11 @@
 package import Dataflow
 
-/// Checks of changes to schemas and connections. Each returns why the change is refused, or nil if it is allowed.
+// A statement such as `DROP SCHEMA` must fail while a table is still in the schema, and a connection (a named set of
+// options for an external system) must stay while a relation uses it. `ControlState` runs these checks when it applies
+// a change of the catalog. Each check returns why the change is refused, or nil if it is allowed.
+//
+// The file also recognises the changes that nodes with an old Dataprism version, from before schemas, cannot read.
+
 extension CatalogState {
     func lack(ofSchema name: String) -> String? { namespaces[name] == nil ? "schema \"\(name)\" does not exist" : nil }
 

@@ -1,10 +1,16 @@
 package import Cluster
 package import Log
 
-/// A decision about nodes, leadership or placement.
+/// The nodes of a cluster must agree on who is a member, which node coordinates, and which node does which work. A node
+/// proposes such a decision by appending one of these records to the control log, which all nodes read in the same
+/// order. ``ClusterState`` then accepts or refuses the record, alike on every node.
 ///
-/// `author` is the incarnation that appended the record. If that incarnation has ended when the record is folded, the
-/// record is refused. So nothing counts that a removed node still appends.
+/// An *incarnation* is one membership of a node, from its join to its end. A *term* numbers the time in office of one
+/// coordinator. A *generation* is a numbered assignment of the work, which is divided into *vnodes* (fixed shares of
+/// all keys).
+///
+/// `author` is the incarnation that appended the record. If that incarnation has ended when the record is applied, the
+/// record is refused. So a node that was removed but still runs can decide nothing.
 package indirect enum ClusterRecord: Hashable, Sendable {
     case found(Found)
     case join(Join)

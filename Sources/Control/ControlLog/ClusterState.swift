@@ -2,11 +2,15 @@ package import Cluster
 internal import Dataflow
 package import Log
 
-/// The part of the control state that says which nodes are members, which one coordinates, and who has which work.
+/// Says which nodes are members of the cluster, which node coordinates, and which node has which work. All nodes must
+/// agree on this, so each derives it from the control log, the ordered list of the cluster's decisions:
+/// ``ControlState`` passes each ``ClusterRecord`` to ``apply(_:offset:)``. The file also has ``StateHash``, with which
+/// nodes check that they have derived the same state.
 ///
-/// ``ControlState`` passes each ``ClusterRecord`` to ``apply(_:offset:)``, so the value is the same on every node. A
-/// name has at most one current incarnation, and a term has one coordinator. Terms and generations grow by one at a
-/// time, and a record whose author's incarnation has ended changes nothing.
+/// An *incarnation* is one membership of a node, from its join to its end, and a node's name has at most one current
+/// incarnation. A *term* is the time in office of one coordinator. A *generation* is a numbered assignment of the
+/// *vnodes* (fixed shares of all keys) to workers. Terms and generations grow by one at a time, and a record whose
+/// author's incarnation has ended changes nothing.
 package struct ClusterState: Hashable, Sendable, Codable {
     /// A node's current incarnation.
     package struct Registration: Hashable, Sendable, Codable {
@@ -43,7 +47,8 @@ package struct ClusterState: Hashable, Sendable, Codable {
     /// The node that is to lead next, if an operator asked for that.
     package private(set) var leadTarget: NodeID?
     package private(set) var assignment: Assignment?
-    /// The coordinator when the newest generation was assigned. It drives that generation.
+    /// The node that begins and commits the epochs: the coordinator at the time when the newest generation was
+    /// assigned.
     package private(set) var driver: NodeID?
     /// Whether an operator has asked to even out the load, and nothing is planned yet.
     package private(set) var wantsRebalance = false
@@ -66,7 +71,7 @@ package struct ClusterState: Hashable, Sendable, Codable {
 
     package var vnodeCount: Int { vnodes ?? Assignment.vnodes }
 
-    /// The part of this state that a new log keeps when it is founded on a snapshot.
+    /// The part of this state that a new log keeps when it is created from a snapshot, after the original log was lost.
     package var inherited: ClusterState {
         var state = ClusterState()
         state.vnodes = vnodes

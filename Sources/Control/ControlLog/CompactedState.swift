@@ -2,8 +2,9 @@ package import Actors
 package import Dataflow
 package import Reading
 
-/// A whole ``ControlState`` in stored form. It lets the control log be trimmed, because a node can start from it
-/// instead of from the earlier records.
+/// The control log records every decision of the cluster, and a starting node applies all its records to arrive at the
+/// current ``ControlState``. So that this log does not grow for ever, a node now and then appends the whole state in
+/// this stored form. Nodes can then start from that state, and the earlier records can be deleted (trimmed).
 ///
 /// Its author trims earlier records only after reading the state back as accepted. A trimmed log therefore always
 /// begins with a state that every node that understood all records has accepted. A build that has not understood every

@@ -1,8 +1,10 @@
-// Checks the size and the nesting of a record before it is appended to the control log. Every node must read the whole
-// control log to start, so one unreadable record would keep all nodes from starting.
+// Checks the size and the nesting of a record before it is appended to the control log, the list of all decisions of
+// the cluster. A huge script or a deeply nested SQL expression could make a record that cannot be read back. Every node
+// must read the control log to start, so one such record would keep all nodes from starting.
 
 extension ControlCodec {
-    /// The most bytes of a record. A change goes to other nodes as one argument of a call, which may have 64 MB.
+    /// The maximum size of a record in bytes. A change goes to other nodes as one argument of a call, which may have 64
+    /// MB.
     package static let bytesMax: Int = 48 << 20
     /// The deepest nesting of a record. JSON and calls may have 512 levels, and the difference is left for the
     /// compacted states and calls that will wrap the same plan.
@@ -35,7 +37,7 @@ extension ControlCodec {
         return bytes
     }
 
-    /// The most arrays and objects that are open at one place of a JSON text.
+    /// Returns the deepest nesting of arrays and objects in a JSON text.
     private static func depth(of text: [UInt8]) -> Int {
         var (depth, most): (Int, Int) = (0, 0)
         var (isQuoted, isEscaped): (Bool, Bool) = (false, false)

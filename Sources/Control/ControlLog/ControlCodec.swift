@@ -4,8 +4,13 @@ internal import Dataflow
 internal import FoundationEssentials
 package import Log
 
-/// Encodes records of the control log and the epoch log as JSON with sorted keys:
-/// `{"version":1,"kind":"deploy","body":{…}}`.
+/// Encodes and decodes the records by which nodes coordinate: the decisions in the control log, the records of epochs
+/// (the numbered steps of the pipeline), and the coordinator's heartbeats. Decisions and epochs are JSON with sorted
+/// keys: `{"version":1,"kind":"deploy","body":{…}}`.
+///
+/// During an upgrade, nodes with different versions of Dataprism read the same records. So the decoder reports a record
+/// that this build does not understand in full, instead of silently ignoring its new fields. In this file, a release is
+/// a version of Dataprism.
 package enum ControlCodec {
     private static let version = 1
 
@@ -45,7 +50,8 @@ package enum ControlCodec {
             try encode(Envelope(version: WireVersions.safeDefaults, kind: Kind.phases.rawValue, body: body))
         case .cluster(let record): try encode(record)
         case .state(let body):
-            // The first release would pass over what is suspended.
+            // The first release of Dataprism would ignore the list of suspended views, so a state with that list has at
+            // least version 2.
             try encode(
                 Envelope(
                     version: max(body.wire ?? 1, body.suspended == nil ? 1 : 2), kind: Kind.state.rawValue, body: body))
@@ -186,10 +192,10 @@ package enum ControlCodec {
         throw CoordinationError(.log, "this build cannot read the newest epochs: \(laterRelease)")
     }
 
-    /// What to do about a record that this build cannot do without.
+    /// The advice for the user when this build cannot read a record that it needs.
     static let laterRelease = "run the release that wrote them, or a later one"
 
-    /// What to do about relations that this build cannot read.
+    /// Returns the advice for the user when this build cannot read some relations. `gap` says what the build lacks.
     package static func remedy(for gap: String) -> String {
         (gap.contains("connector") ? "give it the connector's plug-in with --plugins, or " : "") + laterRelease
     }

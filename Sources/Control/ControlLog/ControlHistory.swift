@@ -3,10 +3,12 @@ internal import Cluster
 package import Dataflow
 internal import Log
 
-/// The control log as an audit log. Each record becomes an entry that says who did what, when and why, even if the
-/// record did not count.
+/// An administrator who wonders why a node was removed, or when a view was dropped, finds the answer in the control
+/// log, which records every decision of the cluster. This type turns each of its records into a readable entry that
+/// says who did what, when and why, even if the record was refused.
 ///
-/// It is pure: it folds the records in order, and describes each with the knowledge of that moment.
+/// `ControlLog` passes the records in order. Records name nodes and relations by id, so this type applies them to a
+/// ``ControlState`` of its own, and looks up the names that were valid at each moment. It does no I/O.
 package struct ControlHistory: Sendable {
     package struct Entry: Hashable, Sendable, Codable {
         package var offset: Int64
@@ -35,7 +37,7 @@ package struct ControlHistory: Sendable {
             refusal: verdict == .accepted ? nil : state.rejections.last?.reason)
     }
 
-    /// Folds the next record and describes it.
+    /// Applies the next record to ``state``, and returns its description.
     package mutating func add(_ entry: ControlEntry, offset: Int64, appendTime: Int64) -> Entry {
         let before: ClusterState = state.cluster
         let catalog: CatalogState = state.catalog

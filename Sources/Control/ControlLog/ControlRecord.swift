@@ -3,7 +3,8 @@ package import Cluster
 package import Dataflow
 package import Log
 
-/// A decision in the control log, `_dataprism.control`, such as a change of the catalog or a new snapshot.
+/// All nodes must agree on the catalog, the rights, the snapshots and the cluster's members. So every such decision is
+/// appended as one of these records to the control log, `_dataprism.control`, which each node reads in order.
 ///
 /// Any node may append a record, without a lock. Instead, a record names what it expects: a catalog version, a term, a
 /// generation or an incarnation. ``ControlState`` accepts the record only if that is still true, so of two records with
@@ -126,12 +127,13 @@ package indirect enum ControlRecord: Hashable, Sendable {
         }
     }
 
-    /// Views that a node has no memory for. They stay in the catalog, but neither they nor their readers have
-    /// operators.
+    /// Stops keeping views up to date, for example because a node has no memory for them. The views stay in the
+    /// catalog, but neither they nor their readers have operators.
     package struct Suspend: Hashable, Sendable, Codable {
         /// See ``Change/author``.
         package var author: Incarnation?
-        /// Each view's place in the order of creation. It tells views apart whose ids have no number.
+        /// Each view with its position in the order of creation. The position tells a view from a later view with the
+        /// same id.
         package var views: [RelationID: Int64]
         /// The last epoch with correct rows. nil if there is none.
         package var epoch: Epoch?
@@ -169,8 +171,8 @@ package indirect enum ControlRecord: Hashable, Sendable {
 /// The content of the control log at one offset.
 package enum ControlEntry: Hashable, Sendable {
     case record(ControlRecord)
-    /// A later release has added fields that decide nothing. The record counts, but this build's state lacks these
-    /// fields.
+    /// A later version of Dataprism has added fields that decide nothing. The record counts, but this build's state
+    /// lacks these fields.
     case extended(ClusterRecord)
     /// The state before this record follows in chunks.
     case mark(StateChunks.Marker)
@@ -179,7 +181,7 @@ package enum ControlEntry: Hashable, Sendable {
     case unknown(kind: String, version: Int)
     case malformed(String)
 
-    /// What can be folded of it.
+    /// The record that ``ControlState`` can apply, or nil if the entry holds no such record.
     package var record: ControlRecord? {
         switch self {
         case .record(let record): record

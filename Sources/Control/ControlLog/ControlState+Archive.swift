@@ -2,8 +2,9 @@ internal import Actors
 internal import Cluster
 internal import Dataflow
 
-// Finds the settings of a topic's archive, which keeps old records as Parquet files. Several tables may read one topic,
-// so one of them must be chosen to define the archive's rows.
+// A table with `archive = true` has its old records copied from its topic (its part of the log) to Parquet files. The
+// archiver must know which columns these files get, and how soon records must be archived. Several tables may read one
+// topic, so this file chooses the table that defines the archive, and reads the time limits from its options.
 
 extension ControlState {
     /// The table whose rows the archive of a topic shows.

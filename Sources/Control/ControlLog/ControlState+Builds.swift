@@ -4,6 +4,9 @@ internal import Dataflow
 
 // Protects a cluster whose nodes run different builds of Dataprism, as during an upgrade. These checks find records
 // that this build cannot run, and members whose builds are too old for a change.
+//
+// A wire version numbers the formats that a build can read. Each node announces its highest wire version when it joins,
+// and each change of the catalog states the version that it needs.
 
 extension ControlState {
     /// Whether this build understands the record in full.
@@ -45,7 +48,8 @@ extension ControlState {
 }
 
 extension ControlState {
-    /// Refuses nodes whose builds would skip existing relations, and moves that a node would skip.
+    /// Refuses the join of a node whose build cannot read the existing relations, and a move of work while a member's
+    /// build cannot carry it out. Returns nil for any other record.
     func tooOld(_ record: ClusterRecord) -> Verdict? {
         if case .plan = record, let old: NodeID = member(below: WireVersions.moves) {
             return .rejected("the build of \(old) cannot move vnodes")

@@ -3,9 +3,12 @@ internal import Cluster
 internal import Dataflow
 package import Log
 
-// Maps the names in a frontier (one offset for each partition) to the topics that exist now. A topic that no table
-// reads may be deleted, and a new topic of the same name begins at offset 0. So the offsets in an old frontier must not
-// be applied to the new topic.
+// A frontier says how far the pipeline has read, by one offset for each partition of each topic. Snapshots store
+// frontiers for a long time. Meanwhile a topic may be deleted, and a new topic of the same name begins at offset 0, so
+// the old offsets must not be applied to it. These functions reduce a stored frontier to the topics that are still the
+// same.
+//
+// The file also has `ByCatalog`, a small cache for any value that is derived from the catalog.
 
 extension ControlState {
     /// The topic with this ``Topic/frontierName``.
@@ -14,7 +17,8 @@ extension ControlState {
         return own?.frontierName == name ? own : nil
     }
 
-    /// Returns the part of a frontier, taken at the control log's `version`, whose topics have been read ever since.
+    /// Returns the part of a frontier that is still valid. The frontier was taken when the control state had `version`,
+    /// so topics that were dropped or created since then are left out.
     package func part(of frontier: Frontier, since version: Int64) -> Frontier {
         frontier.part(
             of: frontier.topics.filter { name in

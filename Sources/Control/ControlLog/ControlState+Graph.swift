@@ -2,8 +2,10 @@ internal import Actors
 package import Dataflow
 package import Log
 
-// Answers which relations, operators and topics depend on which others. The answers decide whether a new relation fits
-// the running graph, which views a suspension affects, and whether old records are still needed.
+// All tables, views and sinks (relations) run as one graph of operators, which reads the topics of the log. Many
+// decisions depend on who reads whom in that graph: whether a new view fits into it, which readers stop when a view is
+// suspended (no longer kept up to date), and whether old records may be deleted. These queries of the control state,
+// the cluster's agreed catalog, give the answers. In this file, a node is an operator of the graph.
 
 extension ControlState {
     /// Returns the operators that a relation owns.
@@ -113,7 +115,7 @@ extension ControlState {
     /// Whether any relation reads a table of this topic. A generator's virtual topic is read only then.
     package func hasConsumers(_ topic: Topic) -> Bool { catalog.hasConsumers(Set(topic.tables.map(\.schema.id))) }
 
-    /// Whether epochs cover the topic.
+    /// Whether the pipeline reads the topic. A topic of generated records is read only while a view or sink needs it.
     package func isRead(_ topic: Topic) -> Bool {
         if topic.plan.origin.computed != nil { return hasConsumers(topic) }
         return true

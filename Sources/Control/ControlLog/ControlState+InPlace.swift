@@ -3,8 +3,13 @@ internal import Cluster
 internal import Dataflow
 internal import Log
 
-/// Applies the operations that change a table in place, and updates the copy of the table's schema that its topic has.
-/// Each function returns the reason if its operation does not fit.
+// Most changes of a table create a new version of it. Some change the running table in place: setting its options,
+// altering it, dismissing its dead letters (refused records), and changing the connection that it uses.
+//
+// `ControlState` calls these functions when it applies such a change. The state holds each table's schema twice, in the
+// catalog and in the entry of the table's topic, and these functions keep the two in step. Each function returns the
+// reason if its operation does not fit, and otherwise nil.
+
 extension ControlState {
     mutating func dismiss(_ id: RelationID, _ operation: CatalogOperation) -> String? {
         if let reason: String = update(id, operation) { return reason }

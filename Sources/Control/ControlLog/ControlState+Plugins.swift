@@ -1,8 +1,10 @@
 internal import Cluster
 package import Dataflow
 
-// Answers which functions of plug-ins the views call, and which nodes lack them. Each node loads its own plug-ins, and
-// a node that lacks a needed function must get no work.
+// A view may call a user's function from a plug-in. Each node loads its own plug-ins, so a node may have been started
+// without that function, and must then get no work. These queries find which plug-in functions the views call and which
+// nodes lack them. They serve to choose the nodes that work, to refuse a view that cannot run, and to word warnings and
+// crash hints for the user.
 
 extension ControlState {
     /// The keys of the plug-in items that running operators call.

@@ -3,14 +3,17 @@ package import Dataflow
 package import Log
 package import Reading
 
-// What the control state records about each topic of the log that a table reads: its partitions, its tables, and which
-// records may have been deleted. Readers need this to know where each table's records begin.
+// A table's records lie in a topic, a partitioned part of the log, and several tables may read the same topic. Every
+// node must know where each table's records begin, also after retention has deleted the oldest records. This is the
+// entry that `ControlState`, the state on which all nodes agree, keeps for each topic: its partitions, its tables, and
+// which records may have been deleted.
 
 extension ControlState {
     /// A topic that at least one table reads.
     package struct Topic: Sendable, Hashable {
         package var plan: TopicPlan
-        /// The name in frontiers. A virtual topic gets one that no later topic of the same name will have.
+        /// The topic's name in frontiers, the sets of offsets that say how far the pipeline has read. A virtual topic,
+        /// whose records are not stored in the log, gets a name that no later topic will have.
         package var frontierName: String
         package var partitionCount: Int
         /// The partitions of a virtual topic (``VirtualTopic/findPartitions()``), such as its files.
@@ -23,9 +26,9 @@ extension ControlState {
         /// For each partition, the offset below which records may be deleted. A partition that has all records has no
         /// entry.
         package var trimmed: [Int: Int64] = [:]
-        /// The ends of the partitions at each point where another primary key may have begun to place the records,
-        /// oldest first. A row before such a point and its deletion after it may lie in different partitions, so no
-        /// step of a replay crosses the point.
+        /// The end offsets of the partitions at each change of the primary key, oldest first. The key chooses a
+        /// record's partition, so a row before such a point and its deletion after it may lie in different partitions.
+        /// No step of a replay therefore crosses the point.
         package var keyChanges: [[Int64]] = []
         /// How complete the topic is according to its source, or nil until the source has said so.
         package var source: SourceState?
@@ -37,7 +40,8 @@ extension ControlState {
             /// For each partition, the highest event time among the deleted records. It decides which later records are
             /// late.
             package var highest: [Int: Int64]?
-            /// Replaces ``highest`` for partitions whose deleted records had origin markers.
+            /// Replaces ``highest`` for partitions whose deleted records came from several named source partitions
+            /// (origins), each of which has its own highest event time.
             package var origins: [Int: Origins]?
         }
 

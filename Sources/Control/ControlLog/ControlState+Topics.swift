@@ -1,7 +1,9 @@
 internal import Actors
 package import Dataflow
 
-// Checks the changes of the catalog that delete topics of the log.
+// A user may delete a topic (a table's part of the log) to get rid of its records. That must not happen while a table
+// reads the topic, and no table may be created on a topic that is being deleted. `ControlState` checks both rules here
+// before it accepts a change of the catalog.
 
 /// A topic is deleted in two changes. The first marks it, while no table reads it. Then any node deletes it, and the
 /// second change frees its name. So a crash leaves nothing half deleted, and no new table gets the old records.

@@ -1,8 +1,11 @@
 internal import Cluster
 package import Log
 
-// The outcome of applying a record of the control log, and the checks of a change's author and history link. Every node
-// runs these checks on the same records, so all nodes accept and refuse the same changes.
+// A node proposes a decision by appending a record to the control log. Every node then applies that record to its
+// `ControlState`, and all must accept or refuse it alike. This file has the small result types of that step: the
+// verdict, a remembered rejection, and why a view was suspended. It also has two checks that several kinds of record
+// share: that the author is still a member of the cluster, and that the change continues the history of definitions at
+// its end.
 
 extension ControlState {
     /// Why a view is no longer kept up to date.

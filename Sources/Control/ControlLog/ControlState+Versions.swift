@@ -2,12 +2,16 @@ internal import Actors
 package import Dataflow
 internal import Log
 
-// Answers questions about versions of a relation that run side by side during a release: which version serves, and
-// which state a new version can inherit from the old version in a snapshot. Inheriting state spares the new version a
-// replay of old records, which may have been deleted.
+// When a user deploys changed SQL (a release), the new version of a table or view runs beside the old version for a
+// while. The new version needs state. Computing it from the log is slow, and impossible if old records were deleted, so
+// the new version inherits the old version's state from a snapshot where it can.
+//
+// These functions tell the planners which state a version can inherit from which snapshot, whether dropping an old
+// version would lose state for good, and which version of a table serves (is in use). The last function fixes which of
+// a topic's existing records a new table version reads with the columns of its predecessors.
 
 extension ControlState {
-    /// The tables that judge a topic's new records and run its connector.
+    /// Returns the topic's tables that are in use: they accept or refuse its new records, and run its connector.
     package func servingTables(of topic: Topic) -> [Topic.Table] { topic.tables(servingIn: catalog) }
 
     /// Returns the state that a relation takes from another version in this snapshot. Returns nil if the snapshot has
@@ -73,8 +77,8 @@ extension ControlState {
 }
 
 extension Inheritance {
-    /// Adapts this inheritance to a former version that has borrowed its rows by `lease`. Returns nil if the table
-    /// cannot take that version's rows.
+    /// Adapts this inheritance to a former version that had no rows of its own, but shared those of a third version as
+    /// `lease` describes. Returns nil if the table cannot take these rows.
     fileprivate func takingRows(through lease: Inheritance) -> Inheritance? {
         guard var own: Rows = rows, let lent: Rows = lease.rows, let origins: ColumnOrigins = lease.columnOrigins else {
             return nil
@@ -102,8 +106,9 @@ extension ControlState.Topic {
 }
 
 extension ControlRecord.Change {
-    /// Ends the schema versions of new table versions at the current ends of their topics. Schema versions without
-    /// records are left out.
+    /// A schema version is a range of a topic's records that is read with the columns of an earlier table version. This
+    /// ends the open ranges of new table versions at the current ends of their topics, and leaves out ranges without
+    /// records.
     package mutating func endSchemaVersions(_ bounds: (_ topic: String) -> [Int: Range<Int64>]) {
         for case (let place, .create(var deployment)) in operations.enumerated() {
             guard var schema: TableSchema = deployment.relation.schema,

@@ -14,6 +14,9 @@ internal import Reading
 /// A record is accepted only if what it expects is still true and its author is a current incarnation. Other records
 /// decide nothing. The ``version`` is the offset of the last accepted record, and two states of the same version have
 /// the same ``hash``.
+///
+/// A node gets a new *incarnation* each time it joins. The *driver* is the node that runs the pipeline's numbered
+/// steps, the *epochs*. A *compacted state* is a record with this whole value, which replaces all earlier records.
 package struct ControlState: Sendable {
     /// The offset of the last accepted record, or −1 before the first.
     package private(set) var version: Int64 = -1
@@ -41,7 +44,7 @@ package struct ControlState: Sendable {
     package var orderedTopics: [Topic] { topics.values }
     /// Views that outgrew the memory of a node. Neither they nor their readers have operators: see ``idle``.
     package private(set) var suspended: [RelationID: Suspension] = [:]
-    /// The value of ``calledPlugins``.
+    /// The plug-in functions that running views call. It caches ``calledPlugins``.
     package private(set) var neededPlugins: Set<String> = []
     /// For each view, the last crash in its operators, or two at the same records. After two, the next driver suspends
     /// it.
@@ -57,10 +60,10 @@ package struct ControlState: Sendable {
     package private(set) var trimmable: Int64?
     /// The compacted states in chunks, and what has followed them.
     package private(set) var chunks = StateChunks.Tally()
-    /// The version that a node must speak to read all relations (``ControlRecord/Change/wire``).
+    /// The wire version that a node needs to read all relations (``ControlRecord/Change/wire``).
     package private(set) var wire = 1
-    /// Whether this build has understood every record in full. If not, this state may lack decisions of a later
-    /// release, and must not replace the records as a compacted state.
+    /// Whether this build has understood every record in full. If not, this state may lack decisions of a later version
+    /// of Dataprism, and must not replace the records as a compacted state.
     package private(set) var isComplete = true
     /// The first change of the catalog that this build has not understood. nil if there is none. It cannot judge any
     /// later change, so its catalog stays as it was before.
@@ -126,7 +129,7 @@ package struct ControlState: Sendable {
     /// current.
     private mutating func stale(_ version: Int64) -> Verdict? {
         guard version != catalogVersion else { return nil }
-        // What made that version was a record that this build does not know.
+        // A record that this build does not know has made that version of the catalog.
         if !isComplete, version > catalogVersion { return miss("version \(version) of the catalog is not known") }
         return .stale(expected: version)
     }
@@ -162,7 +165,8 @@ package struct ControlState: Sendable {
                 wire = max(wire, WireVersions.safeDefaults)
             case .snapshot: for snapshot in snapshots { hash.mix(snapshot.epoch) }
             case .trim(let trim):
-                // A view that was decided before would begin with what is left.
+                // A trim counts as a change of the catalog. Otherwise a view that was planned before the trim would be
+                // accepted, and would begin without the deleted records.
                 catalogVersion = offset
                 hash.mix(trim.below)
             case .cluster(let record):
@@ -191,7 +195,7 @@ package struct ControlState: Sendable {
     /// Starts from a compacted state if nothing was folded yet. Otherwise, checks that it equals this state.
     private mutating func adopt(_ state: CompactedState, offset: Int64) -> Verdict {
         guard version == -1, rejections.isEmpty else { return compare(version: state.version, hash: state.hash) }
-        // Whatever is wrong with it, there is nothing else to begin from.
+        // A bad compacted state leaves a gap in the catalog, because there is nothing else to begin from.
         guard state.version < offset else { return miss("it holds a later version than its offset") }
         if let reason = unknown(state.catalog.ordered, state.nodes) { return miss(reason) }
         var topics: SortedMap<String, Topic> = SortedMap()
@@ -287,7 +291,7 @@ package struct ControlState: Sendable {
         }
         guard let start = Frontier(token: change.start) else { return .rejected("start is not a frontier") }
         guard change.restoreHistory(from: catalog) else { return .rejected("it names a history that is not there") }
-        // Nobody appends what its own build does not know.
+        // The author's build knew the whole change, so anything unknown is a shortcoming of this build.
         if let reason = unknown(change) { return miss(reason) }
         if let reason: String = lackOfPlugins(for: change.operations.deployments.flatMap(\.graph.nodes)) {
             return .rejected(reason)
@@ -430,7 +434,7 @@ package struct ControlState: Sendable {
         }
         var starts: [Int: Int64] = [:]
         for partition in 0..<topic.partitionCount {
-            // What may be deleted is not part of it, whether it is gone already or not.
+            // A new table skips the records that may be deleted, whether they are gone already or not.
             let offset = max(start[TopicPartition(topic.frontierName, partition)], topic.trimmed[partition] ?? 0)
             if offset > 0 { starts[partition] = offset }
         }
@@ -558,7 +562,7 @@ package struct ControlState: Sendable {
         var kept = snapshots
         if let made = record.made {
             guard readsSnapshots else { return .rejected("a node runs a build that cannot begin from snapshots") }
-            // Nobody counts on what an earlier driver was still writing: its files may be gone.
+            // An earlier driver may finish its snapshot late. That snapshot is refused, because its files may be gone.
             if let newest = snapshots.last, made.epoch <= newest.epoch || made.term < newest.term {
                 return .stale(expected: made.epoch.rawValue)
             }

@@ -1,8 +1,12 @@
 internal import Cluster
 internal import Dataflow
 
-/// Up to wire version 6, a record could either create relations or drop some, and a relation's id was its name. Such
-/// records are read as lists of operations.
+/// Reads the changes of the catalog that old versions of Dataprism wrote. A node applies the stored records of the
+/// control log (the cluster's decisions) at each start, so their old formats must stay readable after an upgrade.
+///
+/// Up to version 6 of the format (the wire version), a record could either create relations or drop some, and a
+/// relation's id was its name. ``ControlCodec`` decodes such a record, and ``change`` converts it to the current form,
+/// a list of operations.
 protocol EarlierChange: Codable {
     var change: ControlRecord.Change { get }
 }

@@ -1,7 +1,8 @@
 package import Dataflow
 
-// The stored records of the history of definitions, which says who changed which relation, schema or connection, and
-// when. The history has a topic of its own, and the control state keeps only a link to its newest record.
+// Users can look up who changed the SQL definition of a table, view, sink, schema or connection, when, and what it was
+// before. This file has the stored records of that history. They lie in a topic of their own, and the control state
+// (the catalog on which all nodes agree) keeps only a link to the newest record.
 
 /// Where a record of the topic `_dataprism.history` is. This is a stored format.
 package struct HistoryLink: Hashable, Sendable, Codable {
@@ -33,7 +34,8 @@ package struct HistoryRecord: Hashable, Sendable, Codable {
     package var previous: HistoryLink?
     package var act: Release.Act
     package var cause: Cause
-    /// The number and the source of the release, if the change is a step of one.
+    /// The number and the source of the release (a deployed change of the pipeline's SQL), if the change is a step of
+    /// one.
     package var release: Int?
     package var source: String?
     package var origin: Release.Origin?

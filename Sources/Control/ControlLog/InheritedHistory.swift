@@ -1,11 +1,13 @@
 internal import Cluster
 internal import Dataflow
 
-/// Refers to the history that a new version shares with the version before it: a table's amendments, or a sink's former
-/// inputs.
+/// Keeps the stored record of a catalog change small when it creates a new version of a table or sink.
 ///
-/// A change's record holds this reference instead of the items. The record therefore does not grow with the history,
-/// and all versions share the items' memory.
+/// Such a version carries a list that grows over the years, and that is nearly the same as its predecessor's: a table's
+/// amendments (corrections of its records), or the former inputs of a sink. Before the change is appended to the
+/// control log, `leaveOutHistory` replaces the shared items with this reference to the predecessor's list. When a node
+/// applies the change, `restoreHistory` puts the items back. The record therefore does not grow with the history, and
+/// all versions share the items' memory.
 package struct InheritedHistory: Hashable, Sendable, Codable {
     let from: RelationID
     /// The indices of the shared items in the list of the relation `from`, stored as offsets of partition 0.

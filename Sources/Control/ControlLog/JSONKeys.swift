@@ -1,7 +1,8 @@
-/// Counts each key of a JSON text, at any depth.
+/// Detects that a JSON record has fields which this build does not know, as when a newer version of Dataprism wrote it.
 ///
-/// Decoding ignores unknown keys. So if a text is decoded and encoded again and a key is missing, it was not understood
-/// in full.
+/// Decoding silently ignores unknown keys. So the caller decodes the record, encodes it again, and makes one of these
+/// values from each text. The value counts each key of its text, at any depth. If the second text lacks a key of the
+/// first, the record was not understood in full.
 struct JSONKeys {
     private var counts: [ArraySlice<UInt8>: Int] = [:]
 

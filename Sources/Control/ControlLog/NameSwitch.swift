@@ -1,7 +1,11 @@
 package import Dataflow
 
-/// A change that creates relations, and also drops or renames others. The control state has the change at once, but
-/// queries see the former relations under their former names until all new relations have their rows.
+/// When a user replaces a view, the catalog gives the name to the new view at once, but that view may need minutes to
+/// compute its rows. Meanwhile, queries must still find the former view under the name.
+///
+/// This value remembers the former names for one change that creates relations, and also drops or renames others.
+/// ``ControlState`` keeps the last few such values, and `catalogForQueries` uses them to show the former relations
+/// until all new relations have their rows.
 package struct NameSwitch: Sendable {
     /// The catalog version of the change.
     package let version: Int64

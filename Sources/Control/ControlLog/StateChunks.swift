@@ -1,8 +1,10 @@
 internal import Cluster
 internal import Dataflow
 
-/// Stores a ``CompactedState`` as several records of the control log, so that no record grows with the catalog. This is
-/// a stored format.
+/// The control log records every decision of the cluster. To keep it short, a node now and then appends the whole
+/// resulting state (a ``CompactedState``), and deletes the earlier records. With a large catalog, that state would
+/// exceed the size limit of one record. So this type writes the state as several records, finds and reassembles it when
+/// a node starts, and tells when the next state is due. This is a stored format.
 ///
 /// First comes a small ``Marker``, which ``ControlState`` judges like a whole state. If the marker is accepted, its
 /// author appends the chunks, and other records may come between them. Together the chunks are lines of JSON: first the
@@ -251,7 +253,8 @@ package enum StateChunks {
             if chunk.isLast { whole = open.take() }
         }
 
-        /// How many bytes the log has from the newest state on, beyond one and a half times what a new state may take.
+        /// Returns the log's bytes from the newest state on, minus one and a half times the estimated size of a new
+        /// state. That is a cautious estimate of what a new state would save.
         func excess(relations: Int) -> Int {
             guard let whole else { return bytes }
             let next: Int = relations < whole.relations ? whole.bytes * relations / whole.relations : whole.bytes

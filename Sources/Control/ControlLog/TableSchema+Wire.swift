@@ -2,8 +2,11 @@ internal import Actors
 internal import Cluster
 package import Dataflow
 
-// Finds which wire version a change of the catalog needs, from the features of its tables and sinks. During an upgrade,
-// a cluster has nodes of older builds, which must not get definitions that they would misread.
+// During an upgrade, a cluster has nodes of older builds, which must not get definitions that they would misread. So
+// each change of the catalog states its wire version: the version of the formats that a node must know to read it.
+// These properties find the features of new tables and sinks that need a higher wire version. One of them instead gives
+// new tables the older reading rules (the versioned rules by which records are decoded), so that old nodes can run
+// them.
 
 extension WireVersions {
     /// The wire version that a node needs for ordered sinks, for keys and groups in Kafka, for virtual topics that

@@ -1,6 +1,8 @@
 package import Dataflow
 
-// Recognises two versions of a view that differ only in their query plan, so that one can stand in for the other.
+// A `REPLAN` statement replaces a view with a new version that has another query plan, but the same rows. A client that
+// subscribes to the view's changes can then simply continue with the new version. `Subscriptions` asks here whether
+// that is the case, and the answer comes from the catalog's list of releases (deployed changes of the pipeline).
 
 extension CatalogState {
     /// Whether only `REPLAN` releases have led from `old` to `new`. Both versions then have the same rows at all times.

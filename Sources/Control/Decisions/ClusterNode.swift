@@ -1,7 +1,11 @@
 package import Cluster
 package import Log
 
-/// Makes all of one process's decisions about its place in a cluster, without doing any I/O.
+/// A process in a cluster must join it, notice failed nodes, help to elect a coordinator, and follow each new
+/// assignment of the work (a generation). This state machine makes all of these decisions for one process, and composes
+/// the health report that the process sends to the others. It does no I/O, so that tests can simulate whole clusters.
+/// The control log is the ordered list of the cluster's decisions, and an incarnation is one membership of the process,
+/// from its join to its end.
 ///
 /// It joins four state machines: ``NodeLifecycle`` joins and leaves the cluster, `Membership` detects failed nodes,
 /// ``GenerationGate`` refuses the messages of old generations, and ``CoordinatorDecisions`` elects the coordinator and
@@ -13,8 +17,8 @@ package import Log
 /// because only what is read back from the log counts.
 package struct ClusterNode: Sendable {
     package enum Event: Sendable {
-        /// The control log has a new accepted record. Its fence applies at once. Everything else follows with
-        /// ``read(began:committed:)``.
+        /// The control log has a new accepted record. If it begins a generation, messages of earlier generations are
+        /// refused at once. All other reactions follow with ``read(began:committed:)``.
         case accepted(ClusterRecord)
         /// The control log was read up to the end that it had at `began`. `committed` is the newest epoch that queries
         /// see on this node.
@@ -263,6 +267,7 @@ package struct ClusterNode: Sendable {
 
     // MARK: Lifecycle
 
+    /// Passes an event to the ``NodeLifecycle``, and collects its effects.
     private mutating func live(
         _ event: NodeLifecycle.Event, _ context: inout EventContext, using rng: inout some RandomNumberGenerator
     ) {
@@ -296,6 +301,7 @@ package struct ClusterNode: Sendable {
 
     // MARK: Membership
 
+    /// Passes an event to the failure detector, and collects its effects.
     private mutating func suggest(
         _ event: Membership.Event, _ context: inout EventContext, using rng: inout some RandomNumberGenerator
     ) {
@@ -316,6 +322,7 @@ package struct ClusterNode: Sendable {
 
     // MARK: Decisions
 
+    /// Passes an event to the ``CoordinatorDecisions``, and collects their effects.
     private mutating func decide(
         _ event: CoordinatorDecisions.Event, _ context: inout EventContext, using rng: inout some RandomNumberGenerator
     ) {

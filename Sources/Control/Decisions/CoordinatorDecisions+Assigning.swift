@@ -2,14 +2,18 @@ internal import Cluster
 internal import Dataflow
 internal import Log
 
-// The coordinator's decisions about which nodes get which work. After a failure, a new generation (a numbered
-// assignment of the work) begins from a snapshot. Any other change is made as a `Move` where possible, so that epochs
-// keep running.
+// When a node joins, leaves, fails or is overloaded, the cluster's coordinator must divide the work anew. The work
+// consists of vnodes (fixed shares of all keys) and connector tasks. This file decides when and how that happens, and
+// returns the records to append to the control log.
+//
+// After a failure, a new generation (a numbered assignment of the work) begins from a snapshot. Any other change is
+// made as a `Move` where possible, which shifts state between nodes while the pipeline keeps running.
 
 extension CoordinatorDecisions {
     /// The most generations that may begin for one move. Each new view may need another before its rows can move.
     private static let handoversMax: Int = 6
 
+    /// Appends the record that the assignment needs next, if any: a new generation, a move, or new places for tasks.
     mutating func assign(_ facts: Facts, now: Instant, into effects: inout [Effect]) {
         let cluster = facts.cluster
         let members = cluster.registrations.filter { registration in
@@ -100,8 +104,8 @@ extension CoordinatorDecisions {
             vnodes: facts.cluster.vnodeCount, load: watch.reason == nil ? watch.load?.withoutLightWork : watch.load)
     }
 
-    /// Moves only the lost vnodes, because the nodes have fetched the state for that plan. During a move, or if a node
-    /// has no work yet, all vnodes are planned anew.
+    /// Plans the assignment after a failure. Only the lost vnodes get new owners, because the nodes have fetched the
+    /// state for that plan. During a move, or if a node has no work yet, all vnodes are planned anew.
     private func planRecovery(for chosen: [ClusterState.Registration], _ facts: Facts) -> Assignment {
         guard let previous: Assignment = facts.cluster.assignment, facts.cluster.move == nil,
             chosen.allSatisfy({ !previous.vnodes(of: $0.node).isEmpty })

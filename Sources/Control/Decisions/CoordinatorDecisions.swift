@@ -1,7 +1,11 @@
 package import Cluster
 package import Log
 
-/// Decides which node coordinates the cluster and, on that node, who is a member and who gets which work.
+/// A cluster needs exactly one coordinator, which admits and removes nodes and assigns their work, and it needs another
+/// when that node fails. This type elects the coordinator and, on the elected node, makes the coordinator's decisions.
+/// Decisions are records in the control log, which all nodes read in the same order. Gossip is the failure detector
+/// that runs between the nodes. An incarnation is one membership of a node, and a term is one coordinator's time in
+/// office.
 ///
 /// Every node has one, inside its ``ClusterNode``. It is a value without I/O: ``handle(_:facts:now:)`` takes the
 /// control state, the opinions of gossip and the time, and returns the records to append. A record counts only once it

@@ -1,8 +1,9 @@
 internal import Cluster
 
-// Decides which nodes are sick: alive, but unable to do their work. One fault shows in the reports of several members,
-// so the coordinator looks for the fewest nodes that explain all reports, and takes the work only from those. See
-// docs/decisions/0139-sick-nodes.md.
+// A node can be alive, yet unable to do its work, for example because it cannot reach the log or some other nodes. Such
+// a node is called sick, and the cluster's coordinator takes its work away. This file finds the sick nodes from the
+// health reports of all members, for `NodeBlocklist`. One fault shows in the reports of several members, so the code
+// looks for the fewest nodes that explain all reports. See docs/decisions/0139-sick-nodes.md.
 
 extension CoordinatorDecisions.Facts {
     private typealias Link = (from: NodeID, to: NodeID)

@@ -1,7 +1,10 @@
 package import Cluster
 package import Log
 
-/// Keeps messages of an old generation from affecting a newer one. A generation is one assignment of work to nodes.
+/// After a node fails, the cluster assigns the work anew, and each such assignment is a numbered generation. Messages
+/// from before the change may still be on their way, or come from a node that has not noticed it. This gate keeps them
+/// from affecting the newer generation. It also accepts commands only from the driver, the node that commands all
+/// workers.
 ///
 /// Each node raises its gate when it reads a new generation back from the control log as accepted, and has the gate
 /// judge the messages that carry a generation. Once raised, the gate never again accepts a message of an earlier

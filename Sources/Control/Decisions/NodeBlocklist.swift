@@ -1,7 +1,7 @@
 internal import Cluster
 
-/// Keeps work away from nodes that are sick or that keep failing, so that one bad node does not stall the cluster again
-/// and again.
+/// Keeps work away from nodes that keep failing, or that are sick (alive, but unable to work). Each failure of a
+/// working node interrupts the whole cluster, so one bad node would otherwise stall it again and again.
 ///
 /// The coordinator calls ``review(_:probation:now:)`` whenever it decides, and asks ``admits(_:_:)`` before it assigns
 /// work. A node that recovers is first on probation, which grows with the number of its failures.

@@ -1,8 +1,10 @@
 package import Cluster
 package import Log
 
-/// Takes one process into the cluster, keeps it there and takes it out again. It is a value without I/O, which
-/// ``ClusterNode`` drives.
+/// Takes one process into the cluster, keeps it there and takes it out again. Membership is decided by records in the
+/// control log, which all nodes read in the same order. Each stay in the cluster is an *incarnation*, and each
+/// assignment of work to the nodes is a *generation*. This is a state machine without I/O, which ``ClusterNode`` feeds
+/// with events.
 ///
 /// The process appends a `Join` record, and is a node once it reads that record back as accepted. Likewise, it acts on
 /// a generation only after reading the generation back. If the process finds that its incarnation has ended, it drops
@@ -107,7 +109,8 @@ package struct NodeLifecycle: Sendable {
         }
     }
 
-    /// Whether the node may answer anybody now: it is alive, and has known the log's end within its lease.
+    /// Whether the node may answer anybody now: it is a member, and has read the control log to its end within
+    /// ``Settings/lease``.
     ///
     /// Ask this after an answer is computed and just before it is sent. Use a clock that counts suspended time.
     package func holdsLease(now: Instant) -> Bool {

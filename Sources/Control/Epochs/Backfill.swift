@@ -3,12 +3,14 @@ internal import Cluster
 internal import Dataflow
 internal import Log
 
-/// Computes state from past records in a dataflow of its own, so that the main dataflow can go on meanwhile.
+/// A view that is created on a running pipeline must first work through the past records, which may take hours. A
+/// backfill does that in a dataflow (a running graph of operators) of its own, so that the main dataflow keeps the
+/// other views up to date meanwhile. This value tracks one backfill and plans its steps; the workers hold the state.
 ///
-/// The ``Pipeline`` begins a backfill, for example for a new view. The ``Replay`` inside says where it starts and which
-/// rows it covers, ``End`` says where it ends, and ``Use`` says what becomes of the result. ``EpochDriver`` runs its
-/// steps until it is nearly up to date, and then holds the main dataflow between two epochs for the last steps, so that
-/// both stand at the same frontier. This value only plans the steps; the workers hold the state.
+/// The ``Pipeline`` begins a backfill. The ``Replay`` inside says where it starts and which rows it covers, ``End``
+/// says where it ends, and ``Use`` says what becomes of the result. ``EpochDriver`` runs the backfill's steps until it
+/// is nearly up to date. It then pauses the main dataflow between two of its steps (epochs) for the backfill's last
+/// steps, so that both have read up to the same offsets (the frontier).
 struct Backfill: Sendable {
     enum End: Sendable {
         /// The backfill ends at the main dataflow's frontier, between two epochs.
@@ -23,7 +25,7 @@ struct Backfill: Sendable {
         case adopt(tables: Set<RelationID>)
         /// The main dataflow takes over some operators of a view, and the view is then built from these.
         case adoptEquivalents
-        /// The slice replaces that of these views in the main dataflow.
+        /// The recomputed part of the rows (the slice) replaces the same part of these views in the main dataflow.
         case replaceSlice(of: [RelationID])
         /// The sink's next backfill goes on with its changes.
         case passOn(Resumption.Progress)
@@ -32,7 +34,7 @@ struct Backfill: Sendable {
     /// Why a backfill ends early. A later case overrules an earlier one.
     enum Abort: Sendable {
         case failed(CoordinationError)
-        /// Some of its relations are suspended, or what it reads is gone or is backfilled itself.
+        /// Some of the backfill's relations are suspended, or one of its inputs is gone or is being backfilled itself.
         case outdated
         case cancelled
     }
@@ -57,7 +59,7 @@ struct Backfill: Sendable {
     let use: Use
     private var replay: Replay
     private let end: End
-    /// The stops that the backfill has yet to reach.
+    /// The points at which the backfill has yet to halt, because the last batch of a sink began or ended there.
     private var stops: [SinkStop]
     /// Where the changes of each sink were cut last.
     private var cuts: [RelationID: Epoch] = [:]
@@ -107,7 +109,8 @@ struct Backfill: Sendable {
         if case .passOn(let progress) = use { purpose.after = progress }
     }
 
-    /// Notes what the change asks for besides the operators. `written` is ``Checkpoint/Purpose/written``.
+    /// Records in ``purpose`` what the change asks for besides the operators, so that a checkpoint is reused only for
+    /// the same job. `written` is ``Checkpoint/Purpose/written``.
     mutating func serve(_ change: Activation, written: [Epoch]) {
         purpose.slice = change.slice
         purpose.written = written

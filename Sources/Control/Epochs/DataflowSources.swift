@@ -3,11 +3,15 @@ package import Dataflow
 package import Log
 internal import Reading
 
-// The driver's record of the input of the main dataflow (the running graph of all active views): which topics are read,
-// which have stopped, and what the workers last reported for each partition. The driver derives the read limits and the
-// watermarks of each step from this record.
+// The pipeline advances in numbered steps (epochs), which one node, the driver, plans. For each step, the driver must
+// tell the workers how far to read each partition, and which event time each table has reached (its watermark). This
+// file keeps what the driver needs for that: which topics are read, which have stopped because they cannot be read any
+// more, and what the workers last reported for each partition. It also makes the workers' description of a topic to
+// read.
+//
+// The main dataflow is the running graph of all active views. A frontier is one offset for each partition.
 
-/// Why a virtual file topic is no longer read.
+/// Why a topic whose records are read directly from external files is no longer read.
 package struct StoppedSource: Sendable, Hashable {
     package var message: String
     /// Whether records below the topic's frontier are missing. If so, the topic's readers have no rows at any later

@@ -3,9 +3,14 @@ package import Cluster
 package import Dataflow
 package import Log
 
-// The events and effects of the `EpochDriver`, the state machine that begins and commits epochs. The driver does no
-// I/O, so that it can be simulated. The code around it, its shell, carries out the effects and reports their results as
-// events.
+// The pipeline advances in numbered steps, called epochs. `EpochDriver` is the state machine that begins and commits
+// them, on one node of the cluster. It does no I/O, so that it can be simulated. This file is its interface: the
+// effects that it asks the surrounding code (its shell) to carry out, the events by which the shell reports results and
+// requests, and the values that these carry.
+//
+// A generation is one assignment of work to nodes, and a frontier is one offset for each partition. A dataflow is a
+// running graph of operators: the main dataflow keeps the views up to date, and each backfill of a new view has its
+// own. A tick is a record of the current time.
 
 extension EpochDriver {
     package enum Event: Sendable {

@@ -1,15 +1,18 @@
 internal import Actors
 package import Log
 
-/// Decides when the next epoch begins and which records it covers, trading latency against the fixed cost of an epoch.
-/// The driver tells it the partitions' ends and when an epoch has finished. It does no I/O, and is given the time.
+/// The pipeline processes its input in numbered batches, called epochs. Small epochs make new records visible sooner,
+/// but each epoch has a fixed cost. This type makes that trade-off: it decides when the next epoch begins and which
+/// records it covers. ``EpochDriver``, which runs the epochs, tells it the partitions' ends and when an epoch has
+/// finished. It does no I/O, and is given the time.
 ///
 /// The next epoch begins when the last one is done and there is input. So a quiet node answers in milliseconds, and a
-/// busy one works in large, cheap steps. *Paced* partitions, those of rate-driven virtual topics, always have a little
-/// more input. If only they have input, an epoch begins once per tick. Without input, nothing happens.
+/// busy one works in large, cheap epochs. Without input, nothing happens. *Paced* partitions belong to generators that
+/// make records at a set rate, so they always have a little more input. If only they have input, an epoch begins once
+/// per ``Limits/tick``.
 ///
-/// An epoch has a fixed cost. So if small ones keep following each other, the clock rests between them. Their interval
-/// grows with their cost, up to ``Limits/delayMax``. See docs/decisions/0067-small-changes.md.
+/// If small epochs keep following each other, the clock rests between them. Their interval grows with their cost, up to
+/// ``Limits/delayMax``. See docs/decisions/0067-small-changes.md.
 package struct EpochClock: Sendable, Equatable {
     package struct Limits: Sendable, Equatable {
         /// The limit for one partition in one epoch.
@@ -61,7 +64,8 @@ package struct EpochClock: Sendable, Equatable {
 
     /// The microseconds that recent epochs have taken.
     private var cost: Int64 = 0
-    /// When the next epoch is due. After a quiet time, that lies some intervals back.
+    /// When the next epoch is due. After a quiet time, this is up to ``burstMax`` intervals in the past, so that a few
+    /// epochs can run without a rest.
     private var due: Int64 = .min
     private var batching = Batching()
     /// How many records waited when the present rest began.
@@ -86,7 +90,8 @@ package struct EpochClock: Sendable, Equatable {
 
     /// Microseconds from the beginning of the last epoch until the next is due. nil if it is due at once.
     var nextIn: Int64? {
-        // Long epochs may never catch up with their times. Then the next one begins when this one ends.
+        // Epochs that take more than half of the interval may stay behind their schedule for ever. The next epoch is
+        // then expected no earlier than the end of this one.
         let end: Int64 = cost > interval / 2 ? max(due, begun + cost) : due
         return end > begun ? end - begun : nil
     }
@@ -169,7 +174,8 @@ package struct EpochClock: Sendable, Equatable {
         return true
     }
 
-    /// Moves the limits of the new epoch to where they cut no atomic append.
+    /// Replaces the new epoch's end offsets with `aligned`, which the caller has moved so that the epoch includes each
+    /// atomic append either whole or not at all.
     package mutating func align(_ aligned: Frontier) {
         precondition(isRunning, "no epoch to align")
         let aligned: Frontier = aligned.merging(before)
@@ -193,7 +199,7 @@ package struct EpochClock: Sendable, Equatable {
 
     // MARK: The pace
 
-    /// How many records a step takes from a partition at first, while their cost is unknown.
+    /// How many records an epoch takes from a partition at first, while their cost is unknown.
     private static let firstRecords: Int64 = 65_536
     /// An epoch with no more records than this costs about as much as one with a few.
     package static let smallRecordsMax: Int64 = 256

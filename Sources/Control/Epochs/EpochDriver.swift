@@ -3,8 +3,10 @@ package import Cluster
 internal import Dataflow
 package import Log
 
-/// Drives the workers of one generation: it recovers their state, begins and commits epochs, and brings backfills up to
-/// date.
+/// The central loop of the pipeline. It tells the workers of all nodes what to do next: it recovers their state after a
+/// start or a failure, begins and commits epochs, and brings backfills (the catching up of new views) up to date. A
+/// generation is one assignment of work to nodes. The main dataflow is the running graph of all active views, and its
+/// frontier is the offset up to which it has read each partition.
 ///
 /// An epoch is a numbered batch of input. All workers process the same epoch, so that queries see all views at one
 /// consistent point. One node drives, and each generation gets a new driver.
@@ -48,7 +50,8 @@ package struct EpochDriver: Sendable {
     private var recovery = Recovery()
     private var pipeline: Pipeline
     private var timeline = RecoveryTimeline()
-    /// An epoch whose commit lacks only its record, and will hold no sink back. Sinks may begin to write it.
+    /// An epoch that all workers have finished, and whose commit waits only for its record to be durable. It is set
+    /// only if nothing in the epoch holds a sink back, so sinks may begin to write it.
     package private(set) var finished: Committed?
 
     /// Creates a driver that rests until it gets ``Event/begin(with:)``.

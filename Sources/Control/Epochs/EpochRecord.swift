@@ -1,16 +1,18 @@
 package import Dataflow
 package import Log
 
-/// A record of `_dataprism.epochs`, which fixes for ever that an epoch covers the records below its frontier.
+/// The pipeline processes its input in numbered batches, called epochs. After a crash, it must return to exactly the
+/// input that queries have already seen. So each epoch has this record in the topic `_dataprism.epochs`, which fixes
+/// for ever that the epoch covers the records below its frontier (one offset for each partition).
 ///
-/// The record is durable before any query is answered at that epoch, so a recovery can return to exactly the same
-/// input. For a virtual topic, only this record fixes the end. `EpochLog` says how it is stored.
+/// The record is durable before any query is answered at that epoch. For a virtual topic, whose records are not stored
+/// in the log, only this record fixes the end. `EpochLog` says how the record is stored.
 package struct EpochRecord: Hashable, Sendable, Codable {
     package var epoch: Epoch
     package var frontier: Frontier
-    /// The control version of the epoch's graph.
+    /// The version of the control state, and so of the catalog, with which the epoch ran.
     package var controlVersion: Int64
-    /// The assignment of vnodes to workers. 1 as long as there is one node.
+    /// The number of the assignment of work to nodes. It is 1 as long as there is one node.
     package var generation: Generation
     /// The number of the coordinator's writer in the log. A record with a lower term than an earlier one does not
     /// count.
@@ -18,9 +20,11 @@ package struct EpochRecord: Hashable, Sendable, Codable {
     /// Relations that are being built. After a restart they are backfilled again, so that they do not hold up others.
     /// nil if there are none.
     package var building: [RelationID]?
-    /// The last tick below the frontier, because old ticks are deleted. nil without one, and from earlier releases.
+    /// The pipeline's time in this epoch: that of the last clock record (tick) below the frontier. It is stored because
+    /// old ticks are deleted. It is nil without a tick, and in records of earlier versions of Dataprism.
     package var clock: Int64?
-    /// The holds of views at this epoch, or nil if no expectation can hold views.
+    /// The views whose readers are kept at an earlier epoch because a data quality rule (an expectation) is violated.
+    /// It is nil if no expectation can hold views.
     package var holds: RecordedHolds?
 
     package init(epoch: Epoch, frontier: Frontier, controlVersion: Int64, generation: Generation, term: Term) {

@@ -3,8 +3,13 @@ internal import Cluster
 internal import Dataflow
 internal import Log
 
-/// Makes sure that a join by append time finds its rows: each epoch reads the looked-up tables to their ends, and tells
-/// the operators which append times have passed. See docs/decisions/0112-lookups.md.
+/// A lookup join pairs each event with the row that a table had when the event was appended to the log, such as an
+/// order with the price at that time. The result is never corrected, so the pipeline must not read the event before it
+/// has read the table that far.
+///
+/// ``EpochDriver`` uses this type to make each epoch (one step of the pipeline) read the looked-up tables to their
+/// ends, and to tell the operators which append times have passed. The extension below does the same for replays. See
+/// docs/decisions/0112-lookups.md.
 struct Lookups: Sendable {
     /// The topics of the tables that views look up. Each epoch reads them to their ends.
     private(set) var topics: Set<String> = []
@@ -45,7 +50,8 @@ struct Lookups: Sendable {
 }
 
 extension [SinkStop] {
-    /// Returns these stops, adjusted for a replay that looks up `tables`.
+    /// Returns these stops, adjusted for a replay that looks up `tables`. A stop is a point at which a replay halts,
+    /// because a sink's last batch began or ended there.
     ///
     /// A stop knows only the offsets of the topics that its sinks read. Its events must still find their rows, so the
     /// other tables that are looked up are read as far as the next stop that needs them exactly, or else to the `end`.

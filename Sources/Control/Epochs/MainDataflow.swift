@@ -3,7 +3,10 @@ internal import Cluster
 package import Dataflow
 internal import Log
 
-/// The driver's record of the main dataflow: the operators that keep all active relations up to date, epoch by epoch.
+/// The main dataflow is the graph of operators that keeps all active tables and views up to date, in numbered steps
+/// (epochs). Its operators run on the workers of all nodes. The one node that commands them, the driver, must know what
+/// they have and how far they are, and this value is its bookkeeping. A backfill is a separate dataflow in which a new
+/// view catches up, and a generation is one assignment of work to nodes.
 ///
 /// It says which relations and operators the workers have, which epoch has begun and which is committed, and which
 /// backfills run beside the main dataflow. It holds no rows, and does no I/O. ``EpochDriver`` creates one for each
@@ -23,7 +26,7 @@ package struct MainDataflow: Sendable {
     var isLive: Bool = false
     /// Whether an epoch is wanted even without input.
     var isForced: Bool = false
-    /// What queries are told of the views that they must read at an earlier epoch.
+    /// The views that queries must read at an earlier epoch, or not at all, because of bad rows.
     var holds: [ViewHold] = []
     private var step: Int64 = 0
     /// The oldest epoch that a query is reading.
@@ -149,7 +152,7 @@ package struct MainDataflow: Sendable {
         }
         clock.nodeCount = nodeCount
         for id in exchange(&recovering, with: []) { activeSince[id] = first ?? committed.epoch }
-        // Constant rows and aggregates of nothing appear with the first epoch. What was detached leaves with it.
+        // Constant rows, and aggregates over no rows, appear with the first epoch. Detached relations leave with it.
         isForced = !leaving.isEmpty || last == nil && !nodes.isEmpty
     }
 

@@ -1,9 +1,13 @@
 internal import Actors
 internal import Dataflow
 
-/// Remembers how far a table had read before its records began to have a field for which it has no column. A version
-/// that adds such a column need not read the earlier records. A new generation knows only the fields that come after
-/// its snapshot.
+/// Suppose that a table's JSON records begin to have a field `coupon`, and a user later adds a column for it. The new
+/// version of the table must read old records again to fill the column, but only from the first record that had the
+/// field. This type remembers that point for each field that matches no column, from the workers' reports of how far
+/// they have read. ``TableSuccession`` asks for it.
+///
+/// The points are kept only in memory. After a recovery, they are known only for fields that first appear after the
+/// snapshot from which the recovery began.
 struct NewFieldOffsets: Sendable {
     /// By table and by the field's name in lower case, the table's reports before the first record with that field.
     private var reportsBefore: [RelationID: [String: [SourceReport]]] = [:]

@@ -3,7 +3,11 @@ internal import Cluster
 internal import Dataflow
 internal import Log
 
-/// Brings the main dataflow of a new generation back to the last recorded epoch, by planning a replay of the log.
+/// After a restart or a node's failure, the workers have no state, or only that of a snapshot. They must read the log
+/// again up to the last recorded epoch (a numbered step of the pipeline), so that queries see the same rows as before.
+/// This type plans that replay for ``EpochDriver``, the driver. The file also has ``CatchUp``, which tracks the
+/// progress to the log's end, and ``SinkStop``, a point at which the replay halts to find out what a sink has already
+/// written.
 ///
 /// The driver calls `begin`, and then `nextStep` and `finishStep` in turn until the last step is done. Recorded epochs
 /// are merged into steps of limited size. The replay halts exactly at each ``SinkStop``, and ends exactly at the last
@@ -115,7 +119,7 @@ struct Recovery: Sendable {
     }
 }
 
-/// How much a generation covers of what the log held when it began.
+/// Tracks how many of the records that the log held at the start of the recovery have been processed.
 struct CatchUp: Sendable {
     var ends: [TopicPartition: Int64] = [:]
     /// The frontier of the snapshot that the generation began with, and the frontier that it has reached since.
@@ -145,8 +149,8 @@ struct CatchUp: Sendable {
     }
 }
 
-/// An epoch at which a replay cuts the changes for sinks, because the last batch of each began or ended there. So
-/// everything after that is new to the sink.
+/// An epoch at which a sink's last written batch began or ended. A replay halts there and separates the sink's changes,
+/// so that the sink can tell the changes that it has written from those that are new.
 struct SinkStop: Hashable, Sendable, Codable {
     var epoch: Epoch
     var frontier: Frontier

@@ -1,7 +1,11 @@
 internal import Cluster
 
-/// One step of a recovery and its duration. A recovery lasts until a new generation covers everything that the log held
-/// when the generation began.
+/// After a node fails or restarts, administrators want to know where the time went until the pipeline was up to date
+/// again. This is one step of such a recovery, with its duration. A recovery lasts until the new assignment of work
+/// (the generation) has processed everything that the log held when the generation began.
+///
+/// ``RecoveryTimeline`` measures the steps as they run, and the extension of ``ControlHistory`` finds the duration of
+/// the decision in the timestamps of the control log.
 package struct RecoveryStep: Sendable, Hashable, Codable {
     package enum Kind: String, Sendable, Hashable, Codable {
         /// The time from a node's last message to the record that removes the node.

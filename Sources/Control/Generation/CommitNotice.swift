@@ -3,7 +3,10 @@ internal import Cluster
 package import Dataflow
 package import Log
 
-/// Tells queries and the other nodes what they may read: the committed epoch, and the relations that are active in it.
+/// The pipeline advances in numbered steps (epochs), and a query on any node must see all views at the same finished
+/// epoch. Only one node, the driver, knows which epoch is committed. With this notice it tells its own queries and the
+/// other nodes what they may read: the committed epoch, the relations that have rows in it, and the progress of those
+/// that do not.
 ///
 /// The driver publishes a notice when an epoch is committed, and to show progress during a replay. Notices can arrive
 /// out of order, so a receiver compares them with ``isOlder(than:)``. To save bytes, ``brief(after:)`` leaves out what
@@ -35,7 +38,8 @@ package struct CommitNotice: Sendable, Codable, Hashable {
     /// ``changes`` add to.
     package var owners: [Int32]?
     package var split: VNode.Split?
-    /// For each member, the last entry that the copy of its shards needs for this epoch. nil if there are no copies.
+    /// Nodes mirror their rows to another node, for queries during a failure. For each node, this is the last entry
+    /// that its mirror needs to answer for this epoch. It is nil if there are no mirrors.
     package var copied: [Int64]?
 
     /// The last epoch in which a view's rows are correct.

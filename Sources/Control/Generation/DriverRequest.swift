@@ -1,8 +1,9 @@
 package import Cluster
 package import Dataflow
 
-// The requests that any node can send to the driver, and their form on the wire. The driver runs the epochs, so changes
-// of the catalog and requests for snapshots must go through its node.
+// A client may send a statement to any node. But only one node, the driver, runs the pipeline's steps (epochs), so
+// changes of the catalog and requests for snapshots must be forwarded to it. This file has these requests, their form
+// on the wire, and the driver's answer.
 
 /// A change of the catalog that the driver must decide.
 package struct ChangeRequest: Sendable, Hashable {
@@ -15,7 +16,8 @@ package struct ChangeRequest: Sendable, Hashable {
     package var history: HistoryLink?
     /// The node that the client asked, as its incarnation. nil without a cluster.
     package var askedOf: Incarnation?
-    /// The hold under which the change was checked. The change is a conflict if that hold has ended.
+    /// The id of the pause of input (``InputHoldRequest``) during which the change was checked. The change is a
+    /// conflict if that pause has ended.
     package var inputHolder: UInt64?
 
     package init(

@@ -2,9 +2,12 @@ package import Actors
 package import Dataflow
 package import Log
 
-/// A read-only copy of how far the driver is: its epochs, backfills, sinks and snapshots at one moment.
+/// Status reports, background jobs and statements need to know how far the pipeline is: which epoch (numbered step) is
+/// committed, which views are still being built, and what sinks and snapshots are doing. ``EpochDriver``, the state
+/// machine that runs the epochs, has that knowledge, and this is a read-only picture of it at one moment.
 ///
-/// The rest of the node knows the ``EpochDriver`` only through this value. It is empty on nodes that do not drive.
+/// The value is empty on nodes that do not run the epochs. A generation is one assignment of work to nodes, and begins
+/// with a recovery.
 package struct EpochProgress: Sendable {
     /// The parts of the ``Pipeline`` that others ask about.
     struct Parts: Sendable {
@@ -36,14 +39,15 @@ package struct EpochProgress: Sendable {
     package var isCaughtUp: Bool { dataflow.catchUp.isDone }
     package var replayProgress: [TopicPartition: Progress] { dataflow.catchUp.byPartition }
     package var replayTotal: Progress { dataflow.catchUp.total }
-    /// What the snapshot covers that the generation began with. Nothing if it began with the log.
+    /// The offsets that the generation's starting snapshot covers. It is empty if the generation began without a
+    /// snapshot.
     package var restored: Frontier { dataflow.catchUp.restored }
     /// Whether workers have anything to do.
     package var isBusy: Bool { !isCaughtUp || begun.epoch != committed.epoch || !dataflow.backfills.isEmpty }
 
     /// Versions of the catalog that have not taken effect.
     package var pending: Set<Int64> { parts.changes.pending }
-    /// Whether names are on their way to other versions.
+    /// Whether a release (a deployed change of the SQL) is switching names to other versions of relations.
     package var isSwitching: Bool { parts.changes.switches.hasReleases }
     /// The inputs that a sink's last batch named when its log was last opened.
     package func inputs(writtenBy sink: Int64) -> Set<Int64> { parts.sinks.writtenInputs[sink] ?? [] }

@@ -1,9 +1,12 @@
-/// Asks the driver to read some topics no further, while a change of their tables is checked and made.
+/// Some changes of a table are checked against its existing rows. A record that arrives between the check and the
+/// change would escape that check. So the node that makes the change first asks the driver, the node that runs the
+/// pipeline's steps (epochs), to read the table's topics no further. Such a pause is called a hold, and this request
+/// begins, renews or ends it.
 package struct InputHoldRequest: Sendable, Hashable, Codable {
     package enum Step: String, Sendable, Codable {
-        /// The answer comes when an epoch covers all that the topics had.
+        /// Begins the hold. The answer comes when the pipeline has processed all records that the topics had.
         case begin
-        /// A hold that is not renewed ends by itself.
+        /// Extends the hold. A hold that is not renewed ends by itself.
         case renew
         case end
     }

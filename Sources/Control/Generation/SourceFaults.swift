@@ -1,8 +1,10 @@
 package import Dataflow
 internal import Log
 
-// Refuses queries and new relations that depend on a source that has stopped, or on a failed build. Their rows would be
-// wrong, so the client gets the reason instead.
+// A source may become unreadable, for example when a file that a table reads in place was changed. The first
+// computation of a view (its build) may also fail, and old records may have been deleted. A query or a new view that
+// depends on such data would get wrong rows. These checks refuse the query or the `CREATE`, and give the client the
+// reason instead.
 
 extension EpochProgress {
     /// Why a relation cannot answer. nil if it can.

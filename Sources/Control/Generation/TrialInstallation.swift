@@ -1,7 +1,8 @@
 package import Dataflow
 
-// Tries out the operators of a new relation, so that a graph which cannot be installed is refused before it reaches the
-// real workers.
+// Tries out the operators of a new view or sink on a throwaway worker. `CatalogChanges` does this before it stores a
+// change of the catalog, because every later start would fail on a stored graph that cannot be installed. If a real
+// installation fails anyway, the same trial finds the operators that are at fault.
 
 extension ControlState {
     /// Installs new operators on a throwaway worker, and returns why that fails, or nil if it works.

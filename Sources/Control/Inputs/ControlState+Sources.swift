@@ -2,8 +2,12 @@ internal import Cluster
 package import Actors
 package import Dataflow
 
-// Derives from the catalog the sources that connectors must run, and the tables that they feed. During a release, one
-// source feeds several versions of a table, so their columns and their orders must be combined.
+// A source is a table that a connector fills from another system. This file derives from the catalog which connectors
+// must run, and with which columns and options. It also gives their tasks the names that users see.
+//
+// While a change of the pipeline's SQL (a release) is being deployed or can be rolled back, one connector feeds both
+// the old and the new version of a table. So the columns of both versions are combined, and so are the commands that
+// users have given them, such as pause and reset.
 
 extension ControlState {
     /// The sources of all tables that have tasks.

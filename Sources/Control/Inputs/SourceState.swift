@@ -3,8 +3,12 @@ package import Cluster
 internal import Dataflow
 package import Log
 
-/// How complete a topic is that a source fills, according to the control log. Every node has it, so every node marks
-/// the same answers as stale. See docs/decisions/0132-phases-of-sources.md.
+/// While a source is still loading the existing rows of another system, the views over it are incomplete, and clients
+/// should be told so. A source's tasks therefore report their phase, such as loading, live or finished, to the control
+/// log, which all nodes read. Every node thus marks the same answers as stale.
+///
+/// This value is the reported state of one source's topic. The file also has the record of such a report, the code that
+/// applies it, and the phase that a reader sees. See docs/decisions/0132-phases-of-sources.md.
 package struct SourceState: Hashable, Sendable, Codable {
     /// The phase of each of the source's tasks.
     package var tasks: [SourcePhase]

@@ -1,8 +1,13 @@
 package import Cluster
 package import Log
 
-// The records with which vnodes (fixed shares of all keys) move between workers while epochs keep running. They let
-// nodes join, drain and even out their load without a recovery from a snapshot.
+// When a node joins, is drained or is overloaded, work must shift between nodes. Stopping and recovering from a
+// snapshot would interrupt the pipeline. So a *move* shifts vnodes (fixed shares of all keys) with their state between
+// workers while the pipeline keeps running its steps (epochs).
+//
+// This file has the data of a move: its state, the two records in the control log that plan it and report its progress,
+// the handover from one generation (a numbered assignment of work) to the next, and a summary for administrators. The
+// coordinator is the node that assigns the work, and the driver is the node that runs the epochs.
 
 extension WireVersions {
     /// The wire version from which vnodes move while epochs run, and backfills have checkpoints.

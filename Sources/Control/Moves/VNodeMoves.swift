@@ -3,8 +3,10 @@ internal import Cluster
 internal import Dataflow
 internal import Log
 
-/// Carries out a ``Move`` while epochs keep running, by moving a few vnodes, or some parts of one, at the end of each
-/// epoch.
+/// When a node joins or leaves, state must shift between workers without stopping the pipeline. The state is divided
+/// into vnodes (fixed shares of all keys). This type carries out such a ``Move`` in small portions: a few vnodes, or
+/// some parts of one, at the end of each epoch (one step of the pipeline). The set of nodes itself changes only with a
+/// new generation (a numbered assignment of work), for which the workers pause briefly and keep their state.
 ///
 /// The ``Pipeline`` calls `review` between epochs, `order` when an epoch begins, and `committed` after it. The steps
 /// are:
@@ -194,7 +196,8 @@ struct VNodeMoves: Sendable {
     mutating func order(records: Int64, _ dataflow: inout MainDataflow, _ pass: Pass) -> MoveOrder? {
         guard dataflow.backfills.isEmpty, pass.now >= restsUntil, let action = action(dataflow, pass.controlState)
         else { return nil }
-        // Workers that leave still read their partitions, so their portions must outgrow that.
+        // Workers that leave still read their partitions and get new rows, so each step must take more rows from them
+        // than they gain.
         var order = MoveOrder(action, rows: Self.stepRows + Int(records) + 64 * emptyingSteps)
         order.leaving = leavers(pass.controlState)
         running = (order, pass.now)
@@ -205,7 +208,7 @@ struct VNodeMoves: Sendable {
     /// An epoch is committed. Returns its order, if it had one.
     mutating func committed(_ reports: [StepReport], _ dataflow: inout MainDataflow, _ pass: Pass) -> MoveOrder? {
         guard let (order, began) = running.take() else { return nil }
-        // New rows get at least half of the time.
+        // The move rests for as long as its step took, up to a limit, so that new input gets its share of the time.
         restsUntil = pass.now + min(pass.now - began, Self.tellInterval)
         let moved: [MoveReport] = reports.compactMap(\.moved)
         let hasMore = moved.contains(where: \.hasMore)

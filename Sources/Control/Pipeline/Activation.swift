@@ -1,10 +1,12 @@
 internal import Actors
 package import Dataflow
 
-/// A change that the running dataflow has yet to make: relations to add, to drop or to build again.
+/// A `CREATE` or `DROP` is in the catalog as soon as its record in the control log is accepted, but the workers'
+/// running graph of operators (the dataflow) follows later. This value is such an outstanding change: the relations to
+/// add, to drop or to build again, with their operators.
 ///
-/// It comes from an accepted control record, or from the driver itself when relations need a backfill. It waits in the
-/// ``ChangeQueue`` until ``GraphChanges`` carries it out.
+/// The change comes from an accepted record, or from ``EpochDriver`` itself when existing relations must be computed
+/// again from past records (a backfill). It waits in the ``ChangeQueue`` until ``GraphChanges`` carries it out.
 package struct Activation: Sendable {
     enum Change: Sendable {
         case deploy([RelationID], [GraphNode])
@@ -99,7 +101,7 @@ package struct Activation: Sendable {
 }
 
 extension ControlState {
-    /// The operators to install for `ids`, if `others` have none either.
+    /// Returns the operators to install for `ids`, given that the relations `others` have no operators either.
     func missing(_ ids: Set<RelationID>, beside others: Set<RelationID>) -> [GraphNode] {
         let absent = Set(nodes(onlyFor: others).map(\.id))
         return nodes(onlyFor: ids.union(others)).filter { !absent.contains($0.id) }

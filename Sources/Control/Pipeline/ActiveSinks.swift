@@ -3,10 +3,13 @@ internal import Cluster
 internal import Dataflow
 package import Log
 
-/// Starts and stops the tasks that write sinks, so that a sink runs only while the main dataflow has its current input.
+/// A sink writes the changes of a view to another system, and records each written batch in a small log of its own. Its
+/// task may run only while the main dataflow (the running graph of operators) computes the sink's current input, and
+/// only one node may write that log. This type tracks the state of every sink, and decides when to open its log and
+/// when to start and stop its task. It also plans how a sink switches to another input when its SQL has changed.
 ///
 /// The ``Pipeline`` calls `review` after events, and passes on the answers to the effects that open, run and stop
-/// sinks. `SinkProgress` decides what each sink writes, and ``Resumption`` how a sink is backfilled.
+/// sinks. `SinkProgress` decides what each sink writes, and ``Resumption`` how a sink's changes are computed again.
 package struct ActiveSinks: Sendable {
     /// ```
     /// opening ──► resting ──the main dataflow has it──► running ──its input goes──► stopping ──► opening
@@ -55,7 +58,7 @@ package struct ActiveSinks: Sendable {
         }
     }
 
-    /// The logs of all sinks were opened with the generation. Returns the last batches that count.
+    /// Takes the result of opening all sinks' logs at the start of a recovery. Returns the last batches that count.
     mutating func open(_ opening: EpochDriver.Opening, _ controlState: ControlState) -> [RelationID:
         SinkRecord]
     {
@@ -118,7 +121,8 @@ package struct ActiveSinks: Sendable {
         reviewed = nil
         switch (ending, states[id]) {
         case (.fenced, _):
-            // A former driver may have woken up. Only a new generation can go on behind what that wrote.
+            // A node that ran the sinks earlier may have woken up and written more. Only a new recovery can continue
+            // after those batches.
             let name = sinks.first { $0.id == id }.map { pass.controlState.catalog.name(of: $0.relation) } ?? "\(id)"
             pass.effects.append(.end(CoordinationError(.superseded, "another node has opened sink \"\(name)\"")))
         case (.failed(let reason), .running(let since)): states[id] = .failed(reason, since: since)
@@ -256,8 +260,8 @@ extension MainDataflow {
 }
 
 extension Recovery {
-    /// The sinks that read the clock, and of which the replay has not shown what they have written: the clock was ahead
-    /// at their stop, or went back between two stops.
+    /// Returns the sinks that depend on the time, and for which the replay could not reconstruct what they have
+    /// written: the clock was ahead at their stop, or went back between two stops.
     func misledSinks(_ dataflow: MainDataflow, _ controlState: ControlState) -> Set<RelationID> {
         var sinks: [RelationID] = []
         var reached: Int64 = snapshot?.manifest.clock ?? .min

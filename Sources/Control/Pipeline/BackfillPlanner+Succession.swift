@@ -3,13 +3,16 @@ internal import Cluster
 internal import Dataflow
 internal import Log
 
-// Plans how a new version of a table starts from the state of its former version, so that the old records need not be
-// read again. A table with a key either borrows the former version's rows, which means that it shares them, or takes
-// them from a snapshot.
+// When a user changes a table, for example by adding a column, a new version of the table is created. Reading all old
+// records again for it (a backfill) could take hours. This file plans how the new version starts from the state of its
+// former version instead.
+//
+// A table without a primary key simply continues at the former version's offsets. A table with a key also needs rows:
+// it either borrows (shares) the former version's rows, or takes them from a snapshot.
 
 extension BackfillPlanner {
-    /// Decides for a change that consists of one such table. Returns nil for any other change, or if the table cannot
-    /// begin this way.
+    /// Decides for a change that consists of exactly one table, which may have a former version. Returns nil for any
+    /// other change, or if the table cannot begin with existing state.
     func decide(forSuccessor nodes: [GraphNode]) -> Decision? {
         guard change.slice == nil, change.ids.count == 1, let table: Relation = controlState.catalog[change.ids[0]],
             !dataflow.has(table.id), let schema: TableSchema = table.schema

@@ -3,7 +3,9 @@ internal import Cluster
 internal import Dataflow
 internal import Log
 
-/// Decides how the relations of a change get their rows.
+/// Decides how the tables, views and sinks of a `CREATE`, or those that must be built again, get their rows while the
+/// pipeline keeps running. The main dataflow is the running graph of operators, which advances in steps (epochs). A
+/// backfill is a separate dataflow in which relations catch up before the main dataflow takes them over.
 ///
 /// A new relation must show the same rows as if it had always existed. Depending on what it reads, it can be installed
 /// at once, borrow another version's rows, start from running operators or a snapshot, or replay the log.
@@ -17,7 +19,8 @@ struct BackfillPlanner {
         /// rows of these views.
         case install(DataflowSetup, reading: [RelationID: GraphInputs.Seed])
         case backfill(Backfill)
-        /// Some operators come first, with the state of their equivalents. The change waits for them.
+        /// Some operators are built first, from the state of the matching operators of the former version. The change
+        /// waits for them.
         case equivalentsFirst(Backfill)
         /// The change waits for state that only the next snapshot will have.
         case awaitSnapshot
@@ -226,7 +229,8 @@ struct BackfillPlanner {
             shared: inputs.shared.union(views), imports: imports)
     }
 
-    /// See ``DataflowSetup/Start``.
+    /// Returns, for each running view whose shared operators may fail on a row, the new views that read these
+    /// operators. See ``DataflowSetup/Start``.
     private func donors(of importPlan: ImportPlan) -> [RelationID: Set<RelationID>]? {
         var donors: [RelationID: Set<RelationID>] = [:]
         for id in importPlan.fallible.isEmpty ? [] : change.ids {
@@ -258,7 +262,8 @@ struct BackfillPlanner {
                 nodes: Set(new.map(\.id)), shared: shared, seeds: seeds))
     }
 
-    /// The new versions of an amendment may need only a slice: see ``PartialVersions``.
+    /// The rows to compute. After a correction of records (an amendment), the new versions of views may need only the
+    /// affected rows: see ``PartialVersions``.
     private var slice: Replay.Slice {
         guard let given: PartialBackfill = change.slice else { return .whole }
         var views: [OperatorID: OperatorID] = [:]

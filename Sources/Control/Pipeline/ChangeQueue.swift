@@ -3,10 +3,13 @@ internal import Cluster
 internal import Dataflow
 internal import Log
 
-/// The changes that have not reached the main dataflow yet, and what has gone wrong with earlier ones.
+/// The workers' running graph of operators (the main dataflow) can change only between two steps of the pipeline
+/// (epochs), and a new view may have to wait for its inputs. So each `CREATE` and `DROP` waits in this queue, which
+/// also remembers what has gone wrong with earlier changes.
 ///
 /// ``GraphChanges`` adds each accepted change, and works through the queue between epochs. The queue splits a change
-/// into parts where relations must be built separately, and also takes backfills that the driver itself needs.
+/// into parts where relations must be built separately. It also takes requests to compute existing relations again from
+/// past records (backfills), at once or after a pause.
 struct ChangeQueue: Sendable {
     /// The waiting changes, in the order in which they are tried.
     var waiting: [Activation] = []

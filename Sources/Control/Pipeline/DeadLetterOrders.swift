@@ -2,7 +2,12 @@ internal import Actors
 internal import Dataflow
 internal import Log
 
-/// Tells the workers which dead letters go: those whose records were deleted, and those that were dismissed.
+/// A dead letter is a record that a table has refused, which the workers keep together with the reason. A dead letter
+/// must be removed when a user dismisses it, or when retention deletes its record and the table is set to drop dead
+/// letters with their records.
+///
+/// The ``Pipeline`` uses this type to notice both cases in the catalog, to ask for an epoch (one step of the pipeline)
+/// even without input, and to put the removal into that step's plan.
 struct DeadLetterOrders: Sendable {
     /// The catalog version that was last read. A trim changes that version too.
     private var version: Int64?
@@ -15,7 +20,8 @@ struct DeadLetterOrders: Sendable {
     /// The last epoch that removed dismissed dead letters.
     private var dismissedAt: Epoch = .min
 
-    /// Returns whether something is new that needs an epoch.
+    /// Looks for changes of the catalog. Returns whether an epoch is needed to remove dead letters or to send them
+    /// again.
     mutating func read(_ controlState: ControlState, _ reports: SourceReports) -> Bool {
         guard exchange(&version, with: controlState.catalogVersion) != controlState.catalogVersion else { return false }
         var ends: [RelationID: [Int: Int64]] = [:]
@@ -31,7 +37,8 @@ struct DeadLetterOrders: Sendable {
         return readDismissals(controlState) || isBelowDue
     }
 
-    /// A snapshot or a running table may still have dead letters that were dismissed since.
+    /// Notes new dismissals, and returns whether an epoch is needed. All of a table's dismissals are ordered again,
+    /// because a snapshot or a running table may still have dead letters that were dismissed since.
     private mutating func readDismissals(_ controlState: ControlState) -> Bool {
         var last: [RelationID: Int] = [:]
         for table in controlState.catalog.relations(with: .amended).compactMap(\.schema) {

@@ -2,11 +2,14 @@ internal import Actors
 internal import Dataflow
 internal import Log
 
-/// Holds the views and sinks whose plans cannot tell which results a failed row could change. See ``FailureRule``.
+/// A row on which a view's computation fails, as by a division by zero, is set aside as a dead letter. For some query
+/// plans, nothing tells which results that row would have changed, so any row of the view may be wrong. The view is
+/// then *held*: queries get no rows from it and its sinks wait, until the dead letters are gone. A ``FailureRule``
+/// names such a view or sink, and this type begins and ends the holds for the ``Pipeline``.
 ///
-/// Workers tell with each step which of the watched relations have dead letters, so no epoch with such a row is ever
-/// shown. A hold follows from the dead letters alone. So nothing is recorded, and a new generation finds the same
-/// holds.
+/// With each step of the pipeline (epoch), the workers report which of the watched relations have dead letters, so no
+/// epoch with such a row is ever shown. A hold follows from the dead letters alone. So nothing is recorded, and a
+/// recovery finds the same holds.
 struct FailureHolds: Sendable {
     private(set) var holds: [ViewHold] = []
     /// The relations whose dead letters the workers must report. nil if there are none.

@@ -3,7 +3,11 @@ internal import Cluster
 internal import Dataflow
 internal import Log
 
-/// Carries accepted changes of the catalog into the running dataflow, and says when each has taken effect.
+/// Carries each `CREATE`, `DROP` or other accepted change of the catalog into the workers' running graph of operators
+/// (the main dataflow), and says when the change has taken effect. It also takes out relations that are suspended or
+/// must be computed again, and handles the end of each backfill, the separate dataflow in which a relation catches up.
+/// And it ends or reverses leases, by which two versions of a view or table share one state. An epoch is one step of
+/// the pipeline, and a release is a deployed change of its SQL.
 ///
 /// The control state has a change as soon as its record is accepted, but the workers' graph can change only between two
 /// epochs. So `accept` queues the change, and the ``Pipeline`` calls `next` between epochs to begin the first change
@@ -73,7 +77,7 @@ struct GraphChanges: Sendable {
         // begin.
         guard inherited != nil else { return change.isDrop ? finish(change.version, nil, &dataflow, &pass) : () }
         switches.accept(change, &queue)
-        // A release may need nothing but its epoch.
+        // The switch of a release may create no relation, but still takes effect only with an epoch.
         if change.versions != nil { dataflow.isForced = true }
         if change.versions == nil || !change.ids.isEmpty { queue.add(resuming(change, dataflow, pass.controlState)) }
         pass.effects.append(.hurry)
@@ -274,8 +278,9 @@ struct GraphChanges: Sendable {
 
     // MARK: Leases
 
-    /// Between two epochs: borrowers that have come to serve take the operators of their lenders. Returns whether the
-    /// main dataflow does that now.
+    /// A borrower is a version that shows the rows of another version, its lender. Once a borrower is the version that
+    /// queries use, it takes over its lender's operators, between two epochs. Returns whether the main dataflow does
+    /// that now.
     mutating func reverseLeases(_ sinks: ActiveSinks, _ dataflow: inout MainDataflow, _ pass: inout Pass) -> Bool {
         guard !dataflow.leases.isEmpty, dataflow.leaving.isEmpty else { return false }
         let controlState: ControlState = pass.controlState

@@ -1,6 +1,8 @@
 package import Dataflow
 
-/// What new operators read from relations that existed before.
+/// Finds what a set of new operators, such as those of a new view, reads from the existing graph: tables, views, and
+/// operators that are shared with other views. The new operators have missed the past rows of these inputs, so the
+/// planners use this result to decide which records to replay and whose rows to feed in.
 package struct GraphInputs: Sendable {
     /// The node of a view, and the new operators that take its rows.
     struct Seed: Sendable {

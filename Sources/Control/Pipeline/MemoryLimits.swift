@@ -2,10 +2,12 @@ internal import Actors
 internal import Dataflow
 internal import Log
 
-/// Suspends views that outgrow their memory or whose function gives no answer, so that all other views can go on.
+/// One view that outgrows its memory, or whose function gives no answer, must not take the whole node down. This type
+/// has such a view suspended (no longer kept up to date), so that all other views can go on.
 ///
-/// It puts the limits into each step's plan. If the workers report that they gave a view up, the step is held back
-/// until the control log has recorded the suspension.
+/// The ``Pipeline`` calls it to put the limits into the plan of each step: the memory of single views, and each role's
+/// share of memory, disk and CPU time. If the workers report that they gave a view up, the step does not count until
+/// the control log, which all nodes read, has recorded the suspension.
 struct MemoryLimits: Sendable {
     /// The limits of single views, as of a version of the control state.
     private var known: (version: Int64, bytes: [RelationID: Int]) = (-1, [:])
@@ -43,7 +45,8 @@ struct MemoryLimits: Sendable {
         return shares.values.filter { !$0.views.isEmpty }.sorted { $0.role < $1.role }
     }
 
-    /// Returns whether a dataflow has done its step without views that must be suspended first.
+    /// Checks a finished step for views that the workers gave up. If some must be suspended, this asks for that and
+    /// returns true, and the step waits for ``release(_:)``.
     mutating func holdsBack(
         _ reports: [StepReport], of id: DataflowID, _ dataflow: inout MainDataflow, _ pass: inout Pass
     ) -> Bool {
@@ -51,7 +54,8 @@ struct MemoryLimits: Sendable {
         for report in reports { bytes.merge(report.overgrown ?? [:], uniquingKeysWith: max) }
         guard !bytes.isEmpty else { return false }
         let fault: String? = reports.compactMap(\.faults?.values).joined().min()
-        // A backfill without relations of its own runs only copies. It fails, and the running views go on.
+        // A partial replay creates no relation, and runs only duplicates of running views. So the replay fails, and the
+        // running views go on.
         if dataflow.backfills[id]?.ids.isEmpty == true {
             let error = CoordinationError(
                 .tooLarge, fault ?? "the slice does not fit in memory beside the view; replay a smaller one")

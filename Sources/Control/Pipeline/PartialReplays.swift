@@ -2,11 +2,14 @@ internal import Actors
 package import Dataflow
 internal import Log
 
-/// Computes a slice of running views again, in a dataflow with copies of these views. The new slice then replaces
-/// theirs, which changes no relation and needs no control record.
+/// With `REPLAY`, a user has a part of a view's rows computed again from the log, for example those of one range of
+/// time. That part is called a slice. This type runs such a request for the ``Pipeline``: a separate dataflow (a
+/// backfill) computes the slice with duplicates of the views' operators, and the result then replaces the slice in the
+/// running views. That changes no relation, and needs no record in the control log. ``PartialVersions``, below, tracks
+/// new versions of views that were built with only a slice.
 ///
-/// Only one partial replay runs at a time. If a move or a failure stops it, its session or job asks again, and the
-/// replay continues from its checkpoint.
+/// Only one partial replay runs at a time. If a failure or a move of work between nodes stops it, its session or job
+/// asks again, and the replay continues from its saved progress (its checkpoint).
 package struct PartialReplays: Sendable {
     /// The replay that was requested and has not begun yet.
     private var waiting: (version: Int64, slice: PartialBackfill)?
@@ -28,7 +31,8 @@ package struct PartialReplays: Sendable {
     /// The name under which the progress of a view's replay is published.
     package static func progressName(of view: RelationID) -> RelationID { RelationID(view.rawValue + " (replay)") }
 
-    /// The version of a record's replay. It is below all that the driver gives to its own builds.
+    /// Returns the version number under which a replay's end is reported. It is below all numbers that ``ChangeQueue``
+    /// gives to its own changes, so the two never collide.
     package static func version(of record: ReplayRecord) -> Int64 { .min + Int64(record.head.number) }
 
     private static func isDiscarded(_ version: Int64, _ controlState: ControlState) -> Bool {
@@ -147,8 +151,9 @@ package struct PartialReplays: Sendable {
     }
 }
 
-/// New versions of views that run with only a slice, and take the rest from the old ones at their switch. No snapshot
-/// has them until then, so a later generation backfills them whole.
+/// After a correction of a few records, the new versions of views compute only the affected slice, and take the rest of
+/// their rows from the old versions when the names switch. This type tracks such versions until then. No snapshot has
+/// them, so after a failure they are computed whole.
 struct PartialVersions: Sendable {
     /// Each slice with its views, and the epoch from which they have had it.
     private var slices: [(slice: PartialBackfill, views: Set<RelationID>, since: Epoch)] = []

@@ -3,8 +3,11 @@ internal import Cluster
 internal import Dataflow
 internal import Log
 
-/// Connects the ``EpochDriver`` to everything that happens around epochs: changes of the graph, sinks, snapshots,
-/// holds, limits and moves.
+/// ``EpochDriver`` advances all views in numbered steps (epochs). Many other jobs must happen at exact points around
+/// these steps: adding and dropping relations, starting sinks, taking snapshots, holding back bad rows, enforcing
+/// limits, and moving work between nodes. This type coordinates those jobs, so that the driver need not know them. The
+/// main dataflow is the running graph of operators, a backfill is a separate dataflow in which new views catch up, and
+/// a generation is one assignment of work to nodes, which begins with a recovery.
 ///
 /// Each of these jobs is a value with its own state, which only this type can change. The driver calls the pipeline at
 /// fixed points, and the pipeline passes each call on to the parts in the right order. A generation begins with `open`,
@@ -196,7 +199,7 @@ struct Pipeline: Sendable {
 
     private var allowsMoves: Bool { snapshots.epoch == nil && slices.views.isEmpty }
 
-    /// Relations whose state is of no use to another generation.
+    /// The relations that a snapshot leaves out, because a recovery could not use their state.
     private var unfit: Set<RelationID> {
         changes.queue.ids.union(slices.views).union(sinks.unreadable).union(changes.queue.failed.keys)
     }
@@ -299,7 +302,7 @@ struct Pipeline: Sendable {
         return .changing
     }
 
-    /// What the main dataflow does with a backfill that has ended.
+    /// Returns the command that adopts, merges or discards the result of a backfill that has ended.
     mutating func use(_ backfill: Backfill, _ dataflow: inout MainDataflow, _ pass: inout Pass) -> EpochDriver.Command {
         dataflow.checkpoints.end(backfill)
         switch (backfill.use, backfill.aborted) {

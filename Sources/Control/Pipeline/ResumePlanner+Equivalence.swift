@@ -3,6 +3,8 @@ internal import Cluster
 internal import Dataflow
 internal import Log
 
+// When a user changes the SQL of a view or sink, much of its state, such as that of a join, often stays valid.
+//
 // Decides whether a new version of a view or sink can start from a snapshot of its former version, instead of replaying
 // all records. The compiler pairs operators of the new version with their equivalents: operators of the former version
 // whose state they can take over. The checks here make sure that a snapshot has all needed state, on the right workers,

@@ -3,9 +3,11 @@ internal import Cluster
 package import Dataflow
 internal import Log
 
-/// A plan to build relations that must continue from where they were: views with state that only a snapshot has, and
-/// sinks that have written something. ``ResumePlanner`` makes the plan, and ``BackfillPlanner`` turns it into a
-/// backfill.
+/// Some relations cannot simply be computed anew after they have dropped out of the running graph (the main dataflow),
+/// or after their SQL has changed. A view may have state that only a snapshot has. A sink has already written rows to
+/// another system, and must send only the difference. This is the plan for the backfill, the separate dataflow, that
+/// continues such relations from where they were. ``ResumePlanner``, below, makes the plan, and ``BackfillPlanner``
+/// turns it into a backfill.
 ///
 /// The backfill's dataflow has copies of all operators between these relations and the tables. It begins with a
 /// snapshot or with the log, and stops where the last batch of a sink began and ended. Then it either catches up with
@@ -34,8 +36,9 @@ struct Resumption: Sendable {
         /// How many ends of the sink's last batch its dataflows have passed, and the epoch of the last such end.
         var pointsPassed: Int
         var cut: Epoch?
-        /// A snapshot has a sink's changes, but not the rows that it has got. So after a dataflow that began with one,
-        /// the next dataflow may have to compute the rows of this input at this stop, only to take them back.
+        /// A snapshot has a sink's pending changes, but not all rows that the sink has received. So after a dataflow
+        /// that began with a snapshot, the next dataflow may have to compute the rows of this input at this stop, only
+        /// to retract them.
         var owed: PendingOutput?
     }
 
@@ -275,7 +278,8 @@ struct ResumePlanner {
         let canCatchUp: Bool =
             reached == points.count && input.sequence == sink.sequence
             && !goesBack(input.nodes, from: clock, to: dataflow.time)
-        // With seeds, departing skips whatever the views have gone through since, such as what made them too large.
+        // If the rows can be retracted directly from views, the sink departs even though it could catch up. That skips
+        // whatever the views have gone through since, such as the records that made them too large.
         if !canCatchUp || input.seeds(fromTables: []) != nil {
             way.departure = .init(
                 sink: id, seeds: controlState.seeds(of: input),
@@ -314,7 +318,8 @@ extension ControlState {
         nodes.filter { if case .upsert = $0.kind { true } else { false } }
     }
 
-    /// A sink of events takes back the rows of their views only if the events cannot be read again.
+    /// Returns the seeds (rows fed in from views or tables) that retract an input's rows from its sink. A sink of
+    /// events retracts the rows of their views only if the events cannot be read again.
     func seeds(of input: SinkInput) -> [StepPlan.Seed]? {
         input.seeds(fromTables: seedingTables, besideEvents: cutTable(neededBy: input.nodes, catalog) != nil)
     }
@@ -352,7 +357,9 @@ extension SinkInput {
         return seeds.values.sorted { $0.output < $1.output }
     }
 
-    /// The closed input from a view that `EventPath` has put beside that view's events.
+    /// `EventPath` unites a view's events with a second input from the view itself, which a `false` filter keeps
+    /// closed. Returns the seed that retracts the view's rows through that input, or nil if `union` is not such a
+    /// union.
     private func wayBack(into union: GraphNode) -> StepPlan.Seed? {
         func input(of node: GraphNode) -> GraphNode? { nodes.first { $0.id == node.inputs.last } }
         guard case .unionAll = union.kind, let padded: GraphNode = input(of: union),

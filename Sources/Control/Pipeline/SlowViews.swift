@@ -2,8 +2,9 @@ internal import Actors
 internal import Cluster
 internal import Dataflow
 
-/// Keeps one slow view from delaying all others. If a view takes too long over an epoch, the epoch is committed without
-/// it, and the view is backfilled in the background.
+/// All views advance together in steps (epochs), so one slow view would delay all others. This type sets a time limit
+/// for each step. If a view exceeds it, the epoch is committed without the view, which then catches up in the
+/// background (a backfill). The ``Pipeline`` calls it before and after each step.
 ///
 /// A backfill may read all of a view's records. So a view that is too slow again and again pauses before its backfill,
 /// for longer each time.
@@ -20,7 +21,8 @@ struct SlowViews: Sendable {
     private static let viewTimePerRecord: Int64 = 100
     /// The lowest limit that the number of records can lead to, in microseconds.
     private static let viewTimeMin: Int64 = 1_000_000
-    /// With fewer records than this, there is no stream that the view cannot keep up with. So it may take longer.
+    /// A step with fewer records than this is no sign of a stream that the view cannot keep up with. So the view may
+    /// take up to `viewTimeForFew`.
     private static let manyRecords: Int64 = 1_000
     private static let viewTimeForFew: Int64 = 3_000_000
     /// The pause after a view's second setback, in microseconds. There is none after the first, and each later pause is

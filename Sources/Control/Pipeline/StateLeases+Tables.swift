@@ -3,9 +3,13 @@ internal import Cluster
 internal import Dataflow
 internal import Log
 
-// Decides when a new version of a table with a key can borrow (share) the rows of its former version, the lender, so
-// that a release needs no second copy of the rows. A lease describes such a loan. No operator can read a table that
-// borrows, so a table borrows only together with all its views.
+// When a user deploys a change of a table with a primary key (a release), the new version runs beside the former one,
+// and both would hold nearly the same rows. To save that memory, the new version can *borrow* the rows of the former
+// version, the *lender*. A *lease* describes such a loan.
+//
+// This file decides when a table may borrow, when its lease must end, how the two versions swap roles when the borrower
+// takes over, and how a snapshot records the loans. No operator can read a table that borrows, so a table borrows only
+// together with all its views.
 
 extension StateLeases {
     /// Returns the lease by which a new version borrows its former version's rows, or nil if it needs rows of its own.
@@ -36,7 +40,8 @@ extension StateLeases {
         return leases.count == readers.count && controlState.nodes(of: former.id).allSatisfy { movable.contains($0.id) }
     }
 
-    /// Whether a table that borrows may have other values than its constants in the columns that the lender lacks.
+    /// Whether a borrowing table may have real values in its added columns, which the lender lacks, instead of one
+    /// constant for all rows.
     func hasOwnValues(_ id: RelationID, _ lease: StateLease) -> Bool {
         guard lease.rows?.columns?.constants.isEmpty == false else { return false }
         let succession: TableSuccession? = controlState.catalog[id].flatMap {

@@ -3,19 +3,22 @@ internal import Cluster
 internal import Dataflow
 internal import Log
 
-/// Decides when versions of views and tables borrow each other's rows (``StateLease``), so that a release need not keep
-/// the same state twice. It changes nothing itself; ``GraphChanges`` and ``BackfillPlanner`` act on its answers.
+/// When a user deploys changed SQL (a release), new versions of views and tables run beside the former versions, often
+/// with exactly the same state. So that this state is not kept twice, a new version that could take all state of the
+/// former one *borrows* it instead: it runs no operators, and shows the rows of its *lender*. A ``StateLease``
+/// describes such a loan.
 ///
-/// A new version that could take all state of the former one borrows instead. When a borrower comes to serve, by a
-/// switch or a rollback, its lease is reversed. If that is not possible, or if the rows may differ, the lease ends and
-/// the borrower is built.
+/// This type decides when leases begin, end and reverse. When a borrower becomes the version that queries use, by the
+/// release's switch or a rollback, the two versions swap roles. If that is not possible, or if their rows may differ,
+/// the lease ends and the borrower is computed by itself. The type changes nothing; ``GraphChanges`` and
+/// ``BackfillPlanner`` act on its answers.
 struct StateLeases {
     let dataflow: MainDataflow
     let controlState: ControlState
 
     // MARK: Borrowing
 
-    /// The sinks that can follow at a switch, because they only pass rows on.
+    /// The sinks that can change over to another version of their input, because they only pass rows on.
     var passingSinks: [RelationID] {
         controlState.catalog.relations(with: .sink).filter { sink in
             guard let node: GraphNode = controlState.catalog.node(sink.node) else { return false }

@@ -1,11 +1,13 @@
 internal import Dataflow
 
-/// Tracks changes that create relations and also drop or rename others (``NameSwitch``), so that queries always find
-/// rows under a name.
+/// When a user replaces a view, the new view needs time to compute its rows, and queries must find rows under the name
+/// all along. This type tracks each such change, which creates relations and also drops or renames others
+/// (``NameSwitch``), and delays its drops for ``GraphChanges``.
 ///
-/// The dropped relations stay in the main dataflow while the new ones are built, and queries read them. One notice says
-/// that the names have switched, and only then are the dropped relations removed. In the switch or rollback of a
-/// release, names, sinks and subscribers go to other versions at one epoch.
+/// The dropped relations keep running while the new ones are built, and queries read them. One notice to all nodes says
+/// that the names have switched, and only then are the dropped relations removed. When a release (a deployed change of
+/// the SQL) is switched to or rolled back, names, sinks and subscribers go to other versions in the same step of the
+/// pipeline (epoch).
 struct Switches: Sendable {
     private var changes: [Int64: Activation] = [:]
     /// The versions of the switches that an epoch's plan has announced to the workers.
@@ -32,7 +34,8 @@ struct Switches: Sendable {
         }
     }
 
-    /// See ``StepPlan/superseded``.
+    /// Returns the relations that releases are replacing, for the next step's plan, and notes that the workers were
+    /// told. See ``StepPlan/superseded``.
     mutating func takeSuperseded() -> Set<RelationID>? {
         told = versions
         let ids = Set(changes.values.compactMap(\.versions).flatMap(\.keys))

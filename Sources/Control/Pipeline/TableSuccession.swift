@@ -2,12 +2,18 @@ internal import Actors
 internal import Dataflow
 internal import Log
 
-/// A new version of a table that keeps the verdicts of its former version, while the main dataflow has that one.
+/// When a user changes a table, for example by adding a column, the new version would normally have to read all old
+/// records again. It can continue from the running former version instead, if it accepts the same old records, and if
+/// these have no values for the added columns.
+///
+/// This type compares the two versions, and tells ``BackfillPlanner`` and ``StateLeases`` how far that is so. The
+/// initialiser fails unless the former version is running and the new version keeps its decisions on which records
+/// count.
 struct TableSuccession {
     /// Which of the records that the former version has read may have a field for an added column.
     enum AddedFields {
         case none
-        /// Only records behind these reports of the former version.
+        /// Only the records after the positions in these reports of the former version.
         case behind([SourceReport])
         case any
     }
@@ -34,8 +40,8 @@ struct TableSuccession {
         sameColumns = same
     }
 
-    /// Whether the former version has judged all records below the frontier. Behind the first border, the two may
-    /// differ.
+    /// Whether the former version's rules decide on all records below the frontier. The first border is the point at
+    /// which the new version took over, and after it the two may accept different records.
     func agrees(below frontier: Frontier) -> Bool {
         guard let border: [Int: Int64] = schema.borders.first else { return true }
         return topic.partitions.allSatisfy { frontier[$0] <= border[$0.partition] ?? 0 }
@@ -92,13 +98,14 @@ struct TableSuccession {
 }
 
 extension [SourceReport] {
-    /// How many records lie before their positions.
+    /// How many records lie before the positions of these reports.
     var recordCount: Int64 { reduce(0) { $0 + $1.position } }
 }
 
 extension TableSchema {
-    /// The first reading rules count no fields. Releases before 0.7.0 did not count those in the records of former
-    /// versions, and did not say whether they had read the archive's columns.
+    /// Whether the table's reports name every field that matched no column. Tables with the oldest rules for decoding
+    /// count no fields. Dataprism before 0.7.0 did not count the fields in the records of former table versions, and
+    /// did not say whether it had read the archive's columns.
     fileprivate var countsAllUnknownFields: Bool {
         rules.alwaysCountsUnknownFields
             || rules.isLenient && !isArchived

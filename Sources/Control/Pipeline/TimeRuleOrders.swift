@@ -1,8 +1,13 @@
 internal import Actors
 internal import Dataflow
 
-/// Tells the workers of the rules for event times, and of the borders, that their tables have got since a dataflow was
-/// set up.
+/// Two settings of a table can change while its operators run. A *time rule* says which records are refused as late or
+/// too far ahead, from some offsets on. A *border* is the set of offsets at which another version of the table takes
+/// over accepting and refusing records.
+///
+/// Workers get a table's definition only when a dataflow (a running graph of operators) is set up. So the ``Pipeline``
+/// calls this type before each step, to add the current rules and borders to the step's plan if the dataflow may not
+/// know them yet.
 struct TimeRuleOrders: Sendable {
     /// The catalog version that was last read.
     private var version: Int64?

@@ -2,9 +2,10 @@ internal import Actors
 package import Dataflow
 package import Log
 
-// Holds: the means by which readers of a view are kept at the last good epoch while a data quality rule (an
-// expectation) is violated. The file has the hold itself, its stored form, and the driver's logic that begins and ends
-// holds.
+// A user can declare a data quality rule (an expectation) so that bad rows never reach readers. While the rule is
+// violated, the affected views are *held*: their readers keep seeing the last good epoch (a numbered step of the
+// pipeline). This file has the hold itself, its stored form, the logic that begins and ends holds after each epoch, and
+// the choice of the snapshots that holds still need.
 
 /// Keeps bad rows from readers, after an expectation was violated or while dead letters hold a whole view (see
 /// ``FailureHolds``).

@@ -3,8 +3,10 @@ package import Dataflow
 package import Log
 package import Synchronization
 
-// The ways to name the point in the log at which a query reads: an earlier epoch or time, or a pinned epoch. The rows
-// of all views follow from a prefix of the log, so such a point is enough to find or to recompute them.
+// A query usually reads the newest epoch (a numbered step of the pipeline). But a client may ask for the rows as of an
+// earlier epoch or time, or may pin an epoch so that several reads see the same rows. This file has the types that name
+// such a point. The rows of all views follow from a prefix of the log, so such a point is enough to find or to
+// recompute them.
 
 /// An earlier point that a client names.
 package enum AsOf: Hashable, Sendable {

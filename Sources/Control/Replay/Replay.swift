@@ -3,8 +3,10 @@ package import Cluster
 package import Dataflow
 package import Log
 
-/// Plans how to compute operators again from past records: from a start up to an end, for all rows or for a slice. The
-/// same records always give the same rows, however they are cut into steps.
+/// A new view, or a query about the past, needs state that must be computed from old records of the log. This type
+/// plans such a replay: where it starts (the log, a snapshot or running operators), and what each step reads up to a
+/// given end. It covers all rows, or only a part of them (a slice). The same records always give the same rows, however
+/// they are cut into steps.
 ///
 /// It is a value without I/O. Its user installs ``setup`` in a dataflow, and then calls `nextStep` and `finishStep` in
 /// turn. The driver runs a replay on the cluster's workers, as part of a ``Backfill``, and `Replays` runs it on workers
@@ -65,7 +67,8 @@ package struct Replay: Sendable {
                 }
                 for partition in topic.partitions {
                     position[partition] = frontier[partition]
-                    // A hold may keep records that the control log has given up.
+                    // A reader may have reserved records that the control log already lists as deletable, so reading
+                    // begins at the snapshot.
                     let trimmed: Int64? = topic.trimmed[partition.partition]
                     topic.trimmed[partition.partition] = trimmed.map { min($0, frontier[partition]) }
                 }
@@ -94,7 +97,7 @@ package struct Replay: Sendable {
         cursor.first = setup.lookedUpTopics
     }
 
-    /// Begins the next step towards an end. Its rows get a number below all epochs.
+    /// Begins the next step towards `end`. The step's rows are labelled with a number below all real epochs.
     package mutating func nextStep(
         until end: Frontier, clock: Int64?, readAhead: Frontier? = nil, most: Int64, now: Instant
     )

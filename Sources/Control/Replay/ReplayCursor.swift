@@ -2,7 +2,9 @@ internal import Actors
 internal import Cluster
 package import Log
 
-/// How far a replay has read, and how much it reads next.
+/// A replay computes views again from old records of the log, and reads them in steps. This cursor keeps its position
+/// in each partition, and sizes each step from the speed of the last one, so that a step takes about a second. It also
+/// gives the replay's progress and remaining time. ``Replay`` and ``Recovery`` each have one.
 package struct ReplayCursor: Sendable {
     private(set) var start: [TopicPartition: Int64]
     /// Where the last step that began ends.
@@ -67,7 +69,8 @@ package struct ReplayCursor: Sendable {
         finished = position
     }
 
-    /// A reader has passed over the records below this offset. If that is beyond the step, its speed says nothing.
+    /// Notes that a reader has skipped the records below this offset. If that is beyond the step's end, the step says
+    /// nothing about the speed of reading.
     mutating func pass(to offset: Int64, in partition: TopicPartition) {
         guard offset > position[partition] ?? .max else { return }
         position[partition] = offset

@@ -2,7 +2,10 @@ internal import Actors
 package import Dataflow
 internal import Log
 
-/// What a replay of some views or tables with a key computes, and where it can begin.
+/// To compute views or keyed tables again from past records (a replay), a caller must choose where to begin. The log's
+/// beginning works only if no records were deleted. A snapshot works only if it has these relations, and if the log
+/// still has all later records. This type finds the operators that such a replay runs, and answers which starting
+/// points are possible.
 package struct ReplayStarts: Sendable {
     package let nodes: [GraphNode]
     private let relations: [RelationID]
@@ -30,7 +33,7 @@ package struct ReplayStarts: Sendable {
         return topics.flatMap(\.partitions).allSatisfy { frontier[$0] <= logPosition.frontier[$0] }
     }
 
-    /// The kept snapshots behind which no record was deleted, the oldest first.
+    /// The kept snapshots after which the log still has all records, the oldest first.
     package var snapshots: [SnapshotManifest] {
         state.snapshots.filter { snapshot in
             guard let frontier: Frontier = state.frontier(of: snapshot) else { return false }

@@ -2,8 +2,10 @@ package import Actors
 package import Dataflow
 internal import Log
 
-/// The state of a backfill after one of its steps. A backfill with the same operators can go on from it, on any
-/// workers.
+/// A backfill computes a new view from past records, which may take hours. So that a failure or a move of work between
+/// nodes does not lose that work, the backfill now and then saves its state. This value describes one such checkpoint:
+/// its files, how far the backfill had come, and what it was computing. A backfill with the same operators can go on
+/// from it, on any workers. ``Checkpoints`` decides when one is written and used.
 package struct Checkpoint: Hashable, Sendable, Codable {
     /// The ``Backfill/names``, each with its ``ControlState/number(ofBuild:)``.
     var relations: [RelationID: Int64]
@@ -18,7 +20,8 @@ package struct Checkpoint: Hashable, Sendable, Codable {
     var purpose: Purpose?
     var place: Position?
 
-    /// What decides a backfill's result, apart from its operators.
+    /// The inputs that decide a backfill's result, apart from its operators. A checkpoint is used only if they are
+    /// equal.
     struct Purpose: Hashable, Sendable, Codable {
         /// See ``Activation/slice``.
         var slice: PartialBackfill?
@@ -29,7 +32,8 @@ package struct Checkpoint: Hashable, Sendable, Codable {
         var after: Resumption.Progress?
     }
 
-    /// Where the backfill began, and how far its sinks are. A new plan might begin with another snapshot.
+    /// Where the backfill began, and how far its sinks are. This is stored because a backfill that is planned again
+    /// might choose another snapshot as its start.
     struct Position: Hashable, Sendable, Codable {
         var origin: Frontier
         var starts: [RelationID: [Int: Int64]]
@@ -51,7 +55,7 @@ extension ControlState {
 }
 
 extension DataflowSetup {
-    /// Lets the dataflow go on behind a checkpoint. Returns what its workers are to read.
+    /// Sets the dataflow up to continue after a checkpoint. Returns the state that its workers must restore.
     package mutating func resume(from checkpoint: Checkpoint, _ content: SnapshotContent, in dataflow: DataflowID)
         throws(CoordinationError) -> SnapshotSource
     {

@@ -3,8 +3,9 @@ internal import Cluster
 internal import Dataflow
 internal import Log
 
-/// Decides when backfills write checkpoints, and which checkpoint a backfill continues from, so that a failure or a
-/// move does not lose a long backfill's work.
+/// A backfill computes a new view from past records, which may take hours. A checkpoint is its saved progress, with
+/// which a failure, or a move of work between nodes, does not lose that work. This type decides when backfills write
+/// checkpoints, and which checkpoint a backfill continues from.
 ///
 /// `admit` is called before a backfill begins, `advance` between its steps, and `written` when a checkpoint's files are
 /// stored. Workers write only one checkpoint at a time. A checkpoint outlives its generation once a snapshot names it.

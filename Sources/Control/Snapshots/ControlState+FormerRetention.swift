@@ -1,13 +1,14 @@
 internal import Dataflow
 
-// Finds the retention that is in force for a topic. A shortened retention must not delete records while its release can
-// still be rolled back.
+// A user may deploy a change of the pipeline's SQL (a release) that shortens a table's retention, and roll it back
+// later. A rollback cannot bring deleted records back, so the longer retention stays in force while the rollback is
+// possible. This file finds the retention that applies to a topic now.
 
 extension ControlState {
     /// Returns how long a topic's records are kept now, in microseconds, or nil if they are kept for ever.
     ///
-    /// While a release that has shortened the retention can be rolled back, the former one holds, unless a later
-    /// change has shortened it further.
+    /// A release that is switched to and still kept can be rolled back. The retention from before such a release
+    /// applies, unless a later change has set a retention below the release's own.
     package func retention(of topic: Topic) -> Int64? {
         guard var longest: Int64 = topic.retention else { return nil }
         for release in catalog.releases.kept.reversed() where release.state == .switched {

@@ -3,12 +3,15 @@ package import Dataflow
 package import Log
 internal import Reading
 
-/// Answers what can still be built from *cut* tables, whose first records were deleted. The state that was computed
-/// from these records exists only in snapshots.
-///
-/// A view that is created later begins with the records that are left, and with all rows of an upsert table. No more
-/// records are deleted until every kept snapshot has that view, so until then the view can be built again with the same
-/// rows.
+// Retention deletes a table's oldest records. Such a table is called *cut*: its views can no longer be computed again
+// from the log, because the state from the deleted records exists only in snapshots. This file answers which tables are
+// cut and what can still be built from them, so that a recovery or a statement can choose a snapshot or be refused with
+// a reason. It also finds where the reading of a cut table begins.
+//
+// A view that is created later begins with the records that are left, and with all rows of an upsert table (a table
+// with a primary key). No more records are deleted until every kept snapshot has that view, so until then the view can
+// be built again with the same rows.
+
 extension ControlState {
     /// Whether a table that somebody needs has lost records, so that a start needs a snapshot.
     package var hasCutTables: Bool { orderedTopics.contains(where: needsSnapshot) }

@@ -3,10 +3,16 @@ internal import Cluster
 package import Dataflow
 package import Log
 
-/// Decides which snapshots must be kept. A relation that the newest snapshot lacks, such as a suspended view, has its
-/// state only in the last snapshots that contain it.
+// Once old records are deleted from the log, some state exists only in snapshots, and must not be thrown away. For
+// example, a suspended view is missing from new snapshots, so only the last snapshots that contain it can bring it
+// back.
+//
+// This file decides which old snapshots must therefore be kept. It also refuses changes that would leave a sink unable
+// to work out what it has written, tells which relations a snapshot can restore, and sets up a dataflow (a running
+// graph of operators) to continue from a snapshot.
+
 extension ControlState {
-    /// The epochs of the snapshots that are no longer kept once `made` is. See
+    /// Returns the epochs of the snapshots that may be deleted once the snapshot `made` exists. See
     /// ``SnapshotManifest/expired(_:last:retention:)``.
     package func expiredSnapshots(after made: SnapshotManifest, last: Int?) -> [Epoch] {
         let needed = lastCopies(beside: made)
@@ -147,7 +153,8 @@ extension DataflowSetup {
         let before = Set(content.spread).intersection(nodes.map(\.id))
         let move = content.owners == owners ? StateMove([]) : StateMove(nodes)
         let needed = before.union(move.spread).subtracting(move.bound.isEmpty ? refilledNodes : [])
-        // A departure keeps nothing but the sink's net changes, so its rows may lie on any worker.
+        // A dataflow that only retracts a sink's former input keeps nothing but the sink's net changes, so its rows may
+        // lie on any worker.
         if copies?.departure != nil { spread = needed }
         guard move.bound.isEmpty, needed.isSubset(of: spread ?? []) else {
             throw CoordinationError(
@@ -176,7 +183,8 @@ extension SnapshotContent {
     /// Copies what the snapshot says of a former version to its successor `id`.
     fileprivate mutating func add(_ successor: Inheritance, as id: RelationID) {
         spread += successor.operators.filter { spread.contains(OperatorID($0.value)) }.keys.map { OperatorID($0) }
-        // A table that has borrowed its rows has judged its records itself.
+        // A table that only shared its former version's rows has still read the records itself, and has its own
+        // reports.
         guard successor.rows == nil || !reports.contains(where: { $0.table == id }) else { return }
         for var report in reports where report.table == successor.from {
             report.table = id

@@ -1,12 +1,17 @@
 package import Log
 
-/// The files that the next snapshot adds to.
+/// Most snapshots are incremental: each worker writes only what has changed since the last snapshot, so a restore needs
+/// a chain of files back to a whole snapshot. This value describes the chain that the next snapshot adds to.
+/// ``SnapshotClock`` uses its sizes to decide when a whole snapshot is due.
+///
+/// A chain can outlast a generation (one assignment of work to nodes). Workers are then numbered anew, so the chain
+/// also remembers which number each worker had when it wrote its earlier files.
 struct SnapshotChain: Hashable, Sendable, Codable {
     /// See the same properties of ``SnapshotManifest``.
     var files: [Epoch] = []
     var earlier: [SnapshotManifest.Run] = []
     var coldSince: Epoch?
-    /// About what a whole snapshot would take, and what the files have beyond that.
+    /// The estimated bytes of a whole snapshot, and the bytes that the chain's files take beyond that.
     var wholeBytes: Int = 0
     var moreBytes: Int = 0
 
@@ -29,7 +34,8 @@ struct SnapshotChain: Hashable, Sendable, Codable {
 }
 
 extension SnapshotChain {
-    /// The files of a snapshot that the workers have read, each with the same vnodes as the worker that wrote them.
+    /// Continues the chain of the snapshot that the workers have restored. Each worker must have the same vnodes
+    /// (shares of the keys) as the worker that wrote its files.
     init(continuing manifest: SnapshotManifest, _ controlState: ControlState) {
         guard let whole: Int = manifest.wholeBytesBefore, let more: Int = manifest.moreBytesBefore else {
             self.init()

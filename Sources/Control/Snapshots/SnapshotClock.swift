@@ -3,8 +3,10 @@ internal import Cluster
 internal import Dataflow
 package import Log
 
-/// Decides when a snapshot begins, and whether it is whole or adds to earlier ones. Snapshots shorten the replay after
-/// a restart, but writing them takes time from the workers.
+/// Decides when the next snapshot (the saved state of all operators) begins, and whether it is whole or holds only the
+/// changes since earlier snapshots. Snapshots shorten the replay after a restart, but writing them takes time from the
+/// workers. The type also makes each snapshot's manifest, the description of its contents. An epoch is one numbered
+/// step of the pipeline.
 ///
 /// The ``Pipeline`` calls `order` when an epoch begins, `save` when it is committed, and `saved` with the result. The
 /// state at the end of that epoch's step is written in the background, and counts once the control log has its
@@ -95,7 +97,8 @@ package struct SnapshotClock: Sendable {
         if isWanted { dataflow.force(&pass) }
     }
 
-    /// State has changed that no replay would bring back.
+    /// Makes a snapshot due soon, because state has changed in a way that a recovery could not repeat cheaply, or at
+    /// all.
     mutating func noteChange() { isDue = true }
 
     /// Versions of views have begun to share their state, or have changed places. A snapshot follows a little later,
@@ -189,7 +192,7 @@ package struct SnapshotClock: Sendable {
             restsUntil = pass.now + (pass.now - began)
             pass.effects.append(.hurry)
         }
-        // Somebody has asked for a later one meanwhile.
+        // Somebody has asked for another snapshot while this one was being written.
         if isWanted { dataflow.force(&pass) }
         guard let written else {
             failures += 1

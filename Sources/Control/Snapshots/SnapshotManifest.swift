@@ -4,9 +4,13 @@ package import Dataflow
 package import Log
 package import Reading
 
-/// The control log's record of a snapshot: the epoch whose state it has, and the files that have it.
+/// A snapshot is the saved state of all operators at one epoch (a numbered step of the pipeline). With it, a starting
+/// node replays only the later records. The manifest describes one snapshot: how far the log was read, which relations
+/// it has, and which files hold it. Manifests are kept in the control log, so all nodes know which snapshots exist.
+/// Details that only a start needs are in a separate file: ``SnapshotContent``.
 ///
-/// What only a start needs is a file of its own beside them: ``SnapshotContent``.
+/// This file also has the rules by which old snapshots expire, and the control records that register a snapshot and
+/// that allow old records to be deleted.
 package struct SnapshotManifest: Hashable, Sendable, Codable {
     package var epoch: Epoch
     /// The frontier of the epoch, as a token.
@@ -92,8 +96,8 @@ extension SnapshotManifest {
     /// Daily snapshots stay for a week unless tables have a retention, and for a month at most.
     private static let (keptDays, keptDaysMax): (Int64, Int64) = (7, 31)
 
-    /// The epochs of snapshots that are no longer kept: all but the `last` ones, and the newest of each of the last
-    /// days. Imported ones stay for a day.
+    /// Returns the epochs of the snapshots that may be deleted. The `last` snapshots stay, and so does the newest
+    /// snapshot of each recent day. Imported snapshots stay for a day.
     ///
     /// - Parameter retention: the shortest one of all tables, in microseconds. An older snapshot would hold it up.
     package static func expired(_ snapshots: [SnapshotManifest], last: Int? = nil, retention: Int64? = nil) -> [Epoch] {

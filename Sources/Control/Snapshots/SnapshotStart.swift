@@ -2,8 +2,13 @@ package import Actors
 package import Dataflow
 package import Log
 
-/// A snapshot that a generation begins with, and the relations whose state it has for it. The others are built from
-/// their sources.
+/// After a restart or a node's failure, the workers restore a snapshot instead of replaying the whole log. But the
+/// catalog and the nodes may have changed since the snapshot was made. This type checks that a snapshot can still be
+/// used, and works out which relations it restores and what the workers must read. The other relations are computed
+/// from their sources.
+///
+/// A generation is one assignment of work to nodes. After a planned change of the nodes, the next generation starts in
+/// the same way from a ``Handover``, whose state is still in the workers' memory.
 package struct SnapshotStart: Sendable {
     package let manifest: SnapshotManifest
     package let frontier: Frontier
@@ -49,7 +54,8 @@ package struct SnapshotStart: Sendable {
             spread.formUnion(move.spread)
             if !move.bound.isEmpty { missing.formUnion(controlState.readers { move.bound.contains($0.id) }) }
         }
-        // What expired by a clock that was ahead cannot come back.
+        // The clock was ahead when the snapshot was made, so views that depend on the time have lost rows too early.
+        // They are computed again.
         if let clock, let before = manifest.clock, clock < before { missing.formUnion(controlState.clockReaders) }
         missing = controlState.dependents(of: missing)
         let older = controlState.resumable(missing.filter { controlState.catalog[$0].map(manifest.has) == false })

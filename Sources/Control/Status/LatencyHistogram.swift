@@ -1,4 +1,5 @@
-/// Counts durations in fixed buckets from 1 µs to over an hour. Each bucket is about 19 % wider than the one before, so
+/// A histogram of durations, from which status reports take quantiles such as the 99th percentile without keeping every
+/// sample. Its fixed buckets reach from 1 µs to over an hour. Each bucket is about 19 % wider than the one before, so
 /// four buckets double the duration.
 package struct LatencyHistogram: Sendable, Hashable, Codable {
     package private(set) var counts: [Int64] = Array(repeating: 0, count: Self.bucketCount)

@@ -1,7 +1,8 @@
 package import Cluster
 
-/// Lets one transaction at a time write to a topic, by tracking who holds each topic's lock and who waits for it. It is
-/// a value without I/O.
+/// Lets one SQL transaction at a time write to a topic (a table's part of the log), by tracking who holds each topic's
+/// lock and who waits for it. The driver, the node that runs the pipeline, keeps this table for the transactions of all
+/// nodes. It is a value without I/O.
 ///
 /// A transaction calls `request` for each topic, gets its ticket from `grant`, and appends between `beginCommit` and
 /// `endCommit`. A request that would deadlock is refused.
@@ -57,7 +58,8 @@ package struct LockTable: Sendable {
         return true
     }
 
-    /// Grants what can be granted, and returns these tickets. Call it after each change.
+    /// Gives each free lock to the request that has waited longest, and returns the tickets of the granted requests.
+    /// Call it after each change.
     ///
     /// - Parameter lacksRows: whether a committed transaction's rows are still on their way from the journal to a
     ///   topic.

@@ -2,7 +2,10 @@ package import Actors
 package import Dataflow
 package import Log
 
-/// What nodes ask each other for the transactions of their sessions. `holder` is the number of a ``TableLock``.
+/// A client's SQL transaction may run on any node, but one node, the driver, keeps the locks of all tables' topics and
+/// appends the transaction's rows. These are the messages between nodes for that: taking and releasing locks,
+/// committing rows, drawing the numbers of serial columns, and waiting until a node sees a commit. `holder` identifies
+/// a transaction by the number of its ``TableLock``, and a ticket proves that it was granted a lock.
 package enum WriteRequest: Sendable, Equatable, Codable {
     /// The ticket of each topic whose lock a transaction has.
     package typealias Tickets = [String: UInt64]
@@ -38,7 +41,8 @@ package enum WriteRequest: Sendable, Equatable, Codable {
     case isOpen(holder: UInt64)
     /// Returns when queries see this frontier, this version of the catalog, and the rows of these relations.
     case reach(frontier: String, version: Int64, relations: [RelationID])
-    /// Holds back pushes to these topics, or lets them go on if there are none. `granted` covers the earlier ones.
+    /// Makes pushes (records sent over HTTP) to these topics wait, or lets them go on if the list is empty. The
+    /// frontier in the answer `granted` covers the earlier pushes.
     case holdPushes(holder: UInt64, topics: [String])
 }
 

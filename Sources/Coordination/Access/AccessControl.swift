@@ -4,7 +4,9 @@ internal import Dataflow
 internal import Log
 internal import Synchronization
 
-/// Publishes the newest ``Policy`` (the roles and their rights) to all threads, and records changes of it.
+/// Keeps this node's view of who may do what. It publishes the newest ``Policy`` (the roles and their rights) to all
+/// threads, and records changes of it in the control log, which all nodes read. The extension of ``NodeRuntime`` below
+/// offers the policy and the audit log to the code that serves clients.
 ///
 /// Each request needs the policy, so it is rebuilt when the control log changes it, and read without the node's actor.
 /// In a cluster, another node may revoke a right. So ``current`` returns a policy only if this node has read the

@@ -1,8 +1,9 @@
 internal import Cluster
 internal import Dataflow
 
-// Enforces a loss of rights during an upgrade. Nodes of the previous release do not check the rights of a sink's owner,
-// so a sink that may no longer write is paused explicitly.
+// A sink must stop writing when its owner loses the rights that it needs. During a rolling upgrade, the sink may run on
+// a node with the previous version of Dataprism, which does not check these rights. So after each change of rights, the
+// sinks that may no longer write are paused explicitly.
 
 extension NodeRuntime {
     /// Pauses the sinks that a change of rights has just stopped, while the cluster has nodes that do not check the

@@ -4,10 +4,13 @@ internal import Lake
 internal import Log
 internal import Logging
 
-/// Schedules the work on archives, on the node that drives the epochs. ``orders()`` returns one job for each topic with
-/// an archive, which runs the topic's ``TopicArchiver``, and one for each dropped archive, which deletes its files.
+/// A table's old records can be archived as Parquet files, so that the log need not keep them. This type schedules that
+/// background work, on the driver (the node that runs the pipeline's steps). ``orders()`` returns one job for each
+/// topic with an archive, which runs the topic's ``TopicArchiver``, and one for each dropped archive, which deletes its
+/// files. It also passes on erasures, which remove given records from the files for good.
 ///
-/// Only one job or erasure works at a time, as the only writer of the archive's index. A new driver fences that writer.
+/// An index lists the files of all archives. Only one job or erasure works at a time, as the only writer of that index.
+/// When another node becomes the driver, it fences this writer, whose appends then fail.
 @NodeActor final class Archiver {
     private let context: NodeContext
     private let control: ControlLog
@@ -130,7 +133,8 @@ internal import Logging
         topics[folder] = nil
     }
 
-    /// Returns when no file of this log's archive has these records any more.
+    /// Removes these records from the topic's archive, and returns when no file of this log's archive has them any
+    /// more.
     func erase(_ records: OffsetSet, of topic: String, emptiesLog: Bool) async throws {
         guard let log: ArchivedLog = context.archived, try await log.index.read()[topic] != nil || emptiesLog,
             !context.configuration.holds.isDrill

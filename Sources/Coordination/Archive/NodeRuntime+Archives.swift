@@ -11,7 +11,7 @@ package struct ArchiveLine: Sendable {
     /// The location of the archive's Iceberg table, or nil without `--archive`.
     package let location: String?
     package let files, bytes, rows: Int
-    /// How many of the files still lie in the folder of the log that this log is a copy of.
+    /// After a restore from a backup, how many of the files still lie in the archive folder of the original log.
     package let borrowedFiles: Int
     /// The append time of the newest archived record.
     package let newest: Int64?

@@ -4,11 +4,12 @@ internal import Lake
 internal import Log
 internal import Reading
 
-/// Writes records of one partition to archive files, for ``TopicArchiver``. A value reflects the table at the moment of
-/// its creation.
+/// A table's old records can be archived as Parquet files, each of which (a segment) holds a range of one partition's
+/// offsets. This type writes such files for one partition, and finds the files that are outdated because the table has
+/// changed. ``TopicArchiver`` decides when. A value reflects the table at the moment of its creation.
 ///
 /// The records come from the log or from the archive itself. So ``write(_:all:)`` alone adds new records, merges files,
-/// follows a new version of the table, erases records, and takes over the files of another log.
+/// follows a new version of the table, erases records, and takes over the files of the original log after a restore.
 struct SegmentArchiver: Sendable {
     private let log: ArchivedLog
     private let reader: ArchiveReader
@@ -44,14 +45,15 @@ struct SegmentArchiver: Sendable {
 
     var segments: [ArchiveSegment] { log.index.state.all[head.folder]?.segments[partition.partition] ?? [] }
 
-    /// Gives the edition that a file with these offsets should have. A file with another edition is outdated. This is
-    /// nil without a table.
+    /// Gives the edition that a file with these offsets should have: a hash of the table's properties that decide the
+    /// file's rows. A file with another edition is outdated. This is nil without a table.
     private var editions: ((Range<Int64>) -> UInt64)? {
         guard let own = table?.editions(in: partition.partition, start: first) else { return nil }
         return { [fields = StableJSON.hash(head.fields)] in own($0) ^ fields ^ UInt64($0.clamped(to: 0..<swept).count) }
     }
 
-    /// The first segment that is another log's, or that does not have the table's present rows.
+    /// The first segment that must be written again, because it lies in another log's folder or does not have the
+    /// table's present rows.
     var outdated: ArchiveSegment? {
         let edition: ((Range<Int64>) -> UInt64)? = editions
         return segments.first { $0.home != reader.place.home || edition?($0.offsets) ?? $0.edition != $0.edition }

@@ -1,8 +1,9 @@
 internal import FoundationEssentials
 package import Log
 
-/// A note that a backup was made. The backup command writes it to the log, because nodes would otherwise know nothing
-/// of backups. The last record of `_dataprism.backups` has the newest notes, as JSON.
+/// Backups are made by a separate command, so running nodes would know nothing of them and could not report them. The
+/// command therefore writes this note to the log after each backup, and nodes read the notes with `backupNotes()`. The
+/// last record of the topic `_dataprism.backups` has the newest notes, as JSON.
 package struct BackupNote: Sendable, Codable {
     package var place: String
     package var number: Int

@@ -3,8 +3,9 @@ internal import Cluster
 internal import Dataflow
 package import Log
 
-/// The description of its log that each snapshot carries. With it, ``found(content:connectors:)`` can create a new log
-/// from the snapshot alone, after the original log was lost.
+/// If the log is lost or damaged, a snapshot (the saved state of all operators) may be all that is left. So each
+/// snapshot carries this description of the log that it came from, with the catalog and the rights. With it,
+/// ``found(content:connectors:)`` can create a new log from the snapshot alone.
 ///
 /// The text is one line with the manifest and one line with the compacted control state. This is a stored format.
 package struct SnapshotOrigin: Sendable {

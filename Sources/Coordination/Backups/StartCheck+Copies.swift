@@ -2,8 +2,10 @@ internal import Actors
 internal import Cluster
 package import Log
 
-// Prepares a copy of a log, such as a restored backup, for its first node. The copy still names the original's nodes
-// and epoch numbers, and must use neither. Nothing else may use the log during these steps.
+// When a backup is restored, the result is a copy of the original log. That copy still lists the original cluster's
+// nodes as members, and would repeat the numbers of the pipeline's steps (epochs) that the original has used since the
+// backup. Before the first node starts on the copy, these functions record that the old nodes have left, and skip those
+// numbers. Nothing else may use the log during these steps.
 
 extension StartCheck {
     /// The topics of the log that tables read.

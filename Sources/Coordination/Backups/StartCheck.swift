@@ -2,7 +2,9 @@ package import Actors
 internal import Dataflow
 package import Log
 
-/// Says whether a node could start from a log and its snapshots, without starting one. This is how a backup is checked.
+/// A backup is of use only if a node can start from it. This type says whether a node could start from a given log and
+/// its snapshots, without starting one. It also lists the sinks, sources and log-ins that the log has, for the commands
+/// that make and restore backups.
 ///
 /// The initialiser applies the control log and finds the last epoch. ``start(_:)`` then chooses a snapshot by the same
 /// rules as a real start. Neither changes the log.
@@ -113,8 +115,8 @@ package struct StartCheck: Sendable {
     /// All ways to log in that the log has. nil if it has none.
     package var logIns: HeldLogIns? { HeldLogIns(state.access) }
 
-    /// Returns the epoch of the snapshot that a start would begin with (nil if it would replay the log), and what the
-    /// start would lack, if anything.
+    /// Returns the epoch of the snapshot that a start would begin with (nil if it would replay the log), and a
+    /// description of any state that the start would lack.
     ///
     /// - Parameter contents: by epoch, the text of each snapshot whose files are all intact, or else what is wrong.
     /// - Throws: if no node would start.

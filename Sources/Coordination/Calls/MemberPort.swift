@@ -13,6 +13,9 @@ package import Log
 ///
 /// Methods throw ``CoordinationError`` for errors of their own. After any other failure, the call may or may not have
 /// run.
+///
+/// The driver is the node that commands the workers of all nodes, and a generation is one numbered assignment of work
+/// to nodes. The control log is the ordered list of the decisions of the cluster.
 package distributed actor MemberPort {
     package typealias ActorSystem = ClusterActorSystem
 

@@ -4,8 +4,10 @@ package import Dataflow
 package import Log
 internal import Synchronization
 
-/// Carries rows and barriers between this node's workers and those of the generation's other nodes. There is one stream
-/// to each node, which is opened when it is first needed. Each ``Part`` of a cluster has its own exchange.
+/// A join or an aggregate needs all rows with the same key on one worker, which may be on another node. This type
+/// carries such rows over the network, together with the barriers that tell a worker that a step's rows are complete.
+/// There is one stream to each other node, which is opened when it is first needed. A node has one exchange for each
+/// generation (one assignment of work to nodes), in its ``Part``.
 ///
 /// The sender keeps a frame until the receiver has acknowledged it. If the connection breaks, the sender opens another
 /// stream and sends those frames again, and the receiver skips the frames that it already has. So each frame arrives

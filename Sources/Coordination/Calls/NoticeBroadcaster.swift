@@ -2,7 +2,8 @@ internal import Actors
 internal import Cluster
 internal import Synchronization
 
-/// Sends the driver's newest ``CommitNotice`` to the other nodes, so that their queries see the newest epoch.
+/// Only one node, the driver, knows which step of the pipeline (epoch) is committed, but queries on every node must
+/// read that epoch. This type sends the driver's newest ``CommitNotice``, which names the epoch, to the other nodes.
 ///
 /// ``post(_:)`` never waits. ``run()`` serves each node at its own pace, so a slow node skips notices and delays
 /// nobody.

@@ -3,8 +3,12 @@ internal import Cluster
 package import Dataflow
 package import Log
 
-/// Asks another node over a data connection for a relation's rows in its shards at an epoch, or for the changes that a
-/// sink has not written. The request is CBOR. The answer is the bytes of deltas (`DeltaCodec`), one after the other.
+/// A view's rows are spread over the workers of all nodes, in parts called shards. So the node that runs a query or a
+/// sink must fetch rows from the others, and this file has the messages for that.
+///
+/// This request asks another node for a relation's rows at an epoch (a numbered step of the pipeline), or for the
+/// changes that a sink has not written. It travels over a data connection, as CBOR. The answer is the bytes of batches
+/// of rows (`DeltaCodec`), one after the other. ``FragmentRequest`` asks the node to run a part of the query first.
 package struct RowsRequest: Sendable, Hashable, Codable {
     package var generation: Generation
     package var kind: ShardSet.Kind
@@ -12,7 +16,7 @@ package struct RowsRequest: Sendable, Hashable, Codable {
     package var epoch: Epoch
     /// For a sink or a view: send the changes after this epoch.
     package var after: Epoch?
-    /// For a look-up. An earlier release ignores it and sends all rows.
+    /// The key of the only row that is wanted. An earlier version of Dataprism ignores it and sends all rows.
     package var key: Key?
 
     package struct Key: Sendable, Hashable, Codable {

@@ -3,8 +3,10 @@ internal import Dataflow
 internal import Log
 internal import Logging
 
-/// A job that keeps the control log short. It appends the compacted state in chunks, and then trims the records before
-/// that state. In a cluster, it first waits a grace period, so that other nodes can read those records.
+/// The control log records every decision of the cluster, and would grow for ever and slow each start. This job keeps
+/// it short: it appends the whole resulting state (the compacted state) in chunks, and then deletes the records before
+/// that state. In a cluster, it first waits a grace period, so that other nodes can read those records. The extension
+/// below writes such a state, and finds it again when a node starts.
 @NodeActor struct ControlLogCompaction: Job {
     let control: ControlLog
     /// The offset of the compacted state whose grace period has begun. `trimmed` is the offset of the last trim.

@@ -3,8 +3,9 @@ internal import Cluster
 package import Dataflow
 internal import Log
 
-// Writes and reads the history of definitions, which tells users who changed which definition, and when.
-// `HistoryRecord` explains how the history stays in step with the control log.
+// Users can look up who changed the SQL definition of a table, view or other object, and when. These functions append
+// to that history before a change of the catalog is made, and read it backwards from its newest record. `HistoryRecord`
+// explains how the history comes to hold only the changes that were accepted.
 
 extension NodeRuntime {
     /// The most bytes of SQL in one record, unless a single definition has more.
@@ -12,7 +13,8 @@ extension NodeRuntime {
     /// How many offsets one read goes back.
     private static let historyWindow: Int64 = 128
 
-    /// Whether changes are recorded in the history. A node of release 0.6.0 could not read their links.
+    /// Whether changes are recorded in the history. They are not while a node runs Dataprism 0.6.0, which could not
+    /// read a change with a link to the history.
     package var keepsHistory: Bool { control.state.member(below: WireVersions.safeDefaults) == nil }
 
     /// The link to the newest record of the history, and the catalog at that moment.

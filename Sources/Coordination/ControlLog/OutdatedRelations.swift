@@ -1,10 +1,13 @@
 internal import Cluster
 package import Dataflow
 
-/// The views and sinks whose rows a corrected fault may have made wrong, for one version of the catalog.
+/// A new version of Dataprism may fix a bug that gave views wrong rows. Views and sinks that were planned before the
+/// fix may still have such rows, so they count as stale until they are computed again. This type caches which relations
+/// these are. The extensions below mark new views as unaffected, and answer related questions for the code that
+/// corrects them.
 ///
-/// Every query asks for them, so they are looked for only once for each version. Every node finds them by itself, which
-/// marks answers as stale from the first query after an upgrade on.
+/// Every query asks for the stale relations, so they are looked for only once for each version of the control state.
+/// Every node finds them by itself, so answers are marked as stale from the first query after an upgrade on.
 struct OutdatedRelations {
     private(set) var stale: [RelationID: OutdatedRelation] = [:]
     private var version: Int64?
@@ -24,7 +27,7 @@ struct OutdatedRelations {
         return found.filter { $0.relation.inactive == nil && before[$0.relation.id]?.waitsForOwner != $0.waitsForOwner }
     }
 
-    /// The stale ones among a relation and all that it reads.
+    /// Returns the stale relations among this relation and all that it reads.
     func ids(under id: RelationID, _ catalog: CatalogState) -> [RelationID] {
         guard !stale.isEmpty else { return [] }
         var seen: Set<RelationID> = [id]
@@ -37,12 +40,14 @@ struct OutdatedRelations {
 }
 
 extension ControlState {
-    /// Whether all members know ``FaultReview``s. Until then, a node of an earlier release may still make faulty plans.
+    /// Whether all members know ``FaultReview``s. Until then, a node with an earlier version of Dataprism may still
+    /// make faulty plans.
     var reviewsRelations: Bool { member(below: WireVersions.safeDefaults) == nil }
 }
 
 extension ControlRecord.Change {
-    /// Notes in each new view and sink that this release has planned it, so that no later start takes it for outdated.
+    /// Notes in each new view and sink that this version of Dataprism has planned it, so that no later start takes it
+    /// for outdated.
     mutating func addReviews(_ state: ControlState) {
         guard state.reviewsRelations else { return }
         for (place, operation) in operations.enumerated() {

@@ -3,7 +3,10 @@ internal import Dataflow
 internal import Log
 internal import Logging
 
-/// Keeps the time in a topic, so that views which call `now()` give the same rows in a replay.
+/// A view that calls `now()` must give the same rows when it is computed again after a failure. So views never read the
+/// system clock: this job writes the time into a topic of the log, and the pipeline reads it like any other input. The
+/// driver is the node that runs the pipeline's steps (epochs), and an epoch's frontier is the offset up to which it has
+/// read each partition.
 ///
 /// A tick is a record of `_dataprism.clock`, and its value is its writer's clock in microseconds since 1970. The driver
 /// appends a tick each second while a relation reads the clock. In an epoch, `now()` is the time of the last tick below

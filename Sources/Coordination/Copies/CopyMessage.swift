@@ -3,7 +3,9 @@ internal import Cluster
 internal import Dataflow
 internal import Log
 
-/// A message between nodes about the copies of shards. It travels on the same path as requests for rows.
+/// Each node holds a part of every view's rows, its shards. So that queries go on when a node fails, each node keeps a
+/// copy of its shards up to date on one other node. This file has the messages that update and read such a copy, and
+/// the rule that chooses the node which holds it. The messages travel on the same path as requests for rows.
 ///
 /// A message is the byte ``mark``, a byte for its kind, some little-endian numbers, and a body.
 enum CopyMessage {
@@ -22,7 +24,7 @@ enum CopyMessage {
         var workers: Range<Int>
     }
 
-    /// The answer to new entries. `room` is how many more bytes the copy takes, or nil if it has dropped its rows.
+    /// The answer to new entries. `room` is how many more bytes the copy can take, or nil if it has dropped its rows.
     struct Receipt {
         var room: Int?
 

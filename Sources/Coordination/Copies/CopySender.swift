@@ -4,8 +4,9 @@ internal import Dataflow
 internal import Log
 internal import Synchronization
 
-/// Keeps copies of this node's shards up to date on one other node (the holder), for one generation. Queries read the
-/// copies if this node fails (``FailoverReader``).
+/// This node holds a part of every view's rows, its shards, and queries would have to wait for a recovery if it failed.
+/// So this type keeps copies of the shards up to date on one other node (the holder), where queries can read them
+/// (``FailoverReader``). A sender lasts for one generation, that is, one assignment of work to nodes.
 ///
 /// The workers put their changes into `outbox`, and ``run(_:beside:)`` delivers them to the holder's ``CopyStore``.
 /// Each step waits briefly for its delivery. Copies are best effort: if a delivery fails, the copy starts again, and

@@ -3,8 +3,10 @@ internal import Dataflow
 internal import Log
 internal import Synchronization
 
-/// Keeps this node's copies of other nodes' shards, and answers reads from them while their owners do not.
-/// ``CopySender``s on those nodes send the changes, and ``answer(_:)`` handles all their messages.
+/// Each node holds a part of every view's rows, its shards. So that queries go on when a node fails, another node keeps
+/// a copy of these shards in memory. This type is the receiving side: it keeps this node's copies of other nodes'
+/// shards, and answers reads from them while their owners do not. ``CopySender``s on those nodes send the changes, and
+/// ``answer(_:)`` handles all their messages.
 ///
 /// Copies use only spare memory, and are dropped when the process needs it.
 final class CopyStore: Sendable {
@@ -39,7 +41,8 @@ final class CopyStore: Sendable {
         for copies in gone { Task { await copies.removeAll() } }
     }
 
-    /// How many more bytes copies may take: the process stays within half of what its views may keep.
+    /// How many more bytes copies may take. Copies may grow only while the whole process uses less than half of the
+    /// memory budget for views.
     private var room: Int {
         let now: Int64 = MonotonicClock.nanoseconds
         return state.withLock { state in

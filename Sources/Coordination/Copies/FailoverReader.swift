@@ -3,8 +3,9 @@ internal import Cluster
 internal import Log
 internal import Synchronization
 
-/// Keeps queries answered while a node is down but not yet removed. It reads another node's shards, and falls back to
-/// their copies on a third node, or on this one, while the owner does not answer.
+/// Keeps queries answered while a node is down but not yet removed. A query needs that node's part of a view's rows,
+/// its shards, of which another node keeps a copy. This type reads the shards from the node that owns them, and falls
+/// back to the copy, on a third node or on this one, while the owner does not answer.
 ///
 /// A read that takes long may just be large. So the copy is asked only if the read fails, or if the owner also leaves a
 /// ping unanswered. A copy answers only if it has all changes that the served epoch needs.

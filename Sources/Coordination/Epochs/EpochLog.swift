@@ -1,7 +1,9 @@
 internal import Cluster
 package import Log
 
-/// Encodes and decodes the records of `_dataprism.epochs`, and remembers the newest epochs.
+/// The pipeline processes its input in numbered batches (epochs). The driver, the node that runs them, stores each
+/// epoch's end offsets (its frontier) in the topic `_dataprism.epochs`. This type encodes and decodes the records of
+/// that topic, and remembers the newest epochs.
 ///
 /// That topic says which input offsets each epoch covers, so that a new driver can repeat the same epochs. A driver
 /// first calls ``read(_:below:waits:)``. For each new epoch it calls ``append(_:)``, writes the result to the log, and

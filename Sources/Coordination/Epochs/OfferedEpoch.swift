@@ -2,8 +2,10 @@ internal import Actors
 internal import Log
 internal import Synchronization
 
-/// Offers the next epoch's record to the log's writer in advance, so that a small append of input and the epoch that
-/// covers it share one disk sync.
+/// A pushed record normally waits for two disk syncs until queries see it: one for the record itself, and one for the
+/// record of the epoch (the step of the pipeline) that covers it. This type saves the second sync. While the pipeline
+/// waits for input, it offers the next epoch's record to the log's writer in advance, so that a small append and its
+/// epoch are stored together.
 ///
 /// Creating the value makes the offer. Call ``withdraw()`` to end the offer and learn whether the epoch was recorded.
 final class OfferedEpoch: Sendable {

@@ -3,11 +3,13 @@ internal import Cluster
 internal import Dataflow
 internal import Log
 
-// Finds the boundary between two versions of a table: the offsets up to which the old version validates records, and
-// from which the new version does.
+// When a new version of a table takes over, it may accept other records than the old version did. A later replay must
+// decide alike, so the change records a boundary: the offsets up to which the old version validates records, and from
+// which the new version does. This file finds that boundary, and keeps the pipeline from reading past it too early.
 //
-// Dataprism can make its own pushes and statements wait, but not a source or another Kafka producer. So the driver
-// stops reading such topics until the change has taken effect, which is called a hold. See `InputHolds`.
+// Dataprism can make its own pushes and statements wait, but not a source or another Kafka producer. So the driver, the
+// node that runs the pipeline's steps (epochs), stops reading such topics until the change has taken effect. That pause
+// is called a hold. See `InputHolds`.
 
 /// Tells the checks that run while a change is decided which change they belong to.
 private enum CurrentChange {

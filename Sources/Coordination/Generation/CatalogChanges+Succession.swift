@@ -3,8 +3,10 @@ internal import Cluster
 internal import Dataflow
 internal import Log
 
-// Writes into a change of the catalog the offsets at which one version of a table takes over from another. Each record
-// is accepted or refused by the version that served when it arrived, and these offsets let a replay decide the same.
+// When a user changes a table, its new version may accept other records than the old version. Each record is accepted
+// or refused by the version that was in use (that served) when the record arrived, and a later replay must decide the
+// same. So before a change of the catalog is stored, this step writes into it the offsets at which one version takes
+// over from another, called borders.
 
 extension CatalogChanges {
     /// Records the offsets at which table versions with a ``Succession`` begin or cease to serve. A version that is

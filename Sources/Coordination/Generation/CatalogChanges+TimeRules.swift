@@ -4,8 +4,13 @@ internal import Dataflow
 internal import Log
 internal import Reading
 
-/// Keeps the event-time rules of a table's versions in step. After each change, the serving version treats new records
-/// as its definition says. All other versions adopt that rule, so a record is late in all of them or in none.
+// A table refuses records whose event time is late or too far ahead, by a time rule that a user can change. A replay
+// must judge each old record as before, so a new rule applies only from the topic's current offsets on. Before a change
+// of the catalog is stored, this file adds the new rule to it, with these offsets.
+//
+// Several versions of the table may run side by side. The version in use (the serving version) treats new records as
+// its definition says. All other versions adopt that rule, so a record is late in all of them or in none.
+
 extension CatalogChanges {
     /// Adds the rules for event times that begin with this change.
     func beginTimeRules(in change: inout ControlRecord.Change) async throws(CoordinationError) {

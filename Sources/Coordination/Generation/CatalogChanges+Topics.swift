@@ -2,7 +2,11 @@ internal import Actors
 package import Dataflow
 internal import Log
 
-/// Checks that a topic which already exists can guarantee what a table declares, such as its constraints.
+// A new table may be put on a topic of the log that exists already, such as a Kafka topic that other producers write.
+// Dataprism then cannot guarantee everything that the table declares: the topic may not keep its records, other
+// producers would not obey the table's constraints, and existing records were never checked. `CatalogChanges` runs
+// these checks before it stores a change, and refuses the change with advice for the user.
+
 extension CatalogChanges {
     /// Throws `refused` if the topic of a new or altered table cannot guarantee what the table declares.
     ///

@@ -4,9 +4,10 @@ internal import Dataflow
 internal import Log
 internal import Logging
 
-// Prepares a change of the catalog that creates new versions of relations, before the change is decided. A new version
-// may need state or records of the old version, so these steps make the snapshots, and record the offsets and the
-// former inputs, that it will depend on.
+// When a user changes the SQL of a table, view or sink, a new version of it is created. That version may need state or
+// records of the old version, which the log alone may no longer give. `CatalogChanges` runs these steps before it
+// stores such a change. They make the snapshots from which the new version inherits state, keep the former inputs of a
+// sink, and record the offsets at which a table's key or columns change.
 
 extension CatalogChanges {
     /// Makes the snapshots through which new versions of relations inherit state that the log can no longer rebuild.
@@ -24,8 +25,8 @@ extension CatalogChanges {
         }
         .compactMap(\.inheritance?.from).filter(state.readsCutTable)
         guard !givers.isEmpty || hasTrims && state.successorWithoutSnapshot(of: dropped) != nil else {
-            // Other successors ask the driver for a snapshot when they need one. The successors tested here cannot use
-            // a snapshot that is made after the change.
+            // Other new versions ask for a snapshot later, when they need one. The versions tested here cannot use a
+            // snapshot that is made after the change.
             let needsSnapshot: Bool = operations.deployments.contains { new in
                 new.relation.inheritance?.limits != nil
                     || new.relation.kind == .sink && new.relation.inheritance != nil

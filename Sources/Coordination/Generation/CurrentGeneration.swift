@@ -5,7 +5,9 @@ internal import Log
 internal import Logging
 internal import Synchronization
 
-/// Holds the state of the generation that this node takes part in: the node's ``Part``, and the ``EpochDriver``.
+/// A generation is one assignment of work to the cluster's nodes, and a new one begins when a node comes, goes or
+/// fails. This type holds the state of the generation that this node takes part in: the node's ``Part`` (its workers
+/// and connections), and the ``EpochDriver`` (the state machine that runs the pipeline's steps, the epochs).
 ///
 /// This type lets components use the generation without depending on ``Generations``, the main loop, which depends on
 /// most of them. The main loop begins and ends the generation and carries out the driver's effects. The other
@@ -96,7 +98,8 @@ internal import Synchronization
     /// Tells the driver to stop reading a topic.
     func stop(topic: String, _ source: StoppedSource) { tell(.stopped(topic: topic, source)) }
 
-    /// Ends a generation of a cluster, from any thread. Once an edge has broken, its results may be incomplete.
+    /// Ends a generation of a cluster, from any thread. Once a stream of rows between two nodes has broken, the
+    /// generation's results may be incomplete.
     nonisolated func breakOff(_ generation: Generation, _ reason: String) {
         broken.withLock { broken in
             if generation > broken.generation { broken = (generation, reason) }

@@ -4,8 +4,13 @@ internal import Dataflow
 internal import Log
 internal import Logging
 
-/// Sends the commands of the ``EpochDriver`` to the workers of all nodes. A command runs a step, or installs, restores,
-/// merges or removes operators.
+// `EpochDriver`, the state machine that runs the pipeline, does no I/O, and only returns commands. This file carries
+// them out on the workers of all nodes. A command runs a step, or installs, restores, merges or removes operators, in
+// one dataflow (a running graph of operators).
+//
+// The file also handles the failures that new workers can get around: it gives up a snapshot that cannot be read, and
+// suspends the views whose operators cannot be installed.
+
 extension Generations {
     /// Has the workers carry out a command in one dataflow, and returns their reports if the command has any.
     func carryOut(
