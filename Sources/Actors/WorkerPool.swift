@@ -2,12 +2,16 @@ package import Dataflow
 package import Log
 internal import Synchronization
 
-/// The workers of one node in one generation. The pool lets the node treat them as one: each call goes to every worker,
-/// and their answers are combined.
+/// A node computes its views on several threads, the workers, each of which has a share of the keys. This pool lets the
+/// node treat its workers as one: each call goes to every worker, and their answers are combined. Through the pool the
+/// node installs and runs operators, saves and restores their state, and gathers their statistics.
 ///
-/// The caller opens a dataflow, installs a ``DataflowSetup``, restores a snapshot if there is one, and calls
-/// ``run(_:)`` for each step. A dataflow runs one step at a time, and its graph changes only between steps. The
-/// ``Placement`` never changes: a new generation gets a new pool. After ``close(_:)`` every step fails.
+/// A dataflow is a graph of operators, and a step makes it process the next portion of its input. The caller opens a
+/// dataflow, installs a ``DataflowSetup``, restores a snapshot if there is one, and calls ``run(_:)`` for each step. A
+/// dataflow runs one step at a time, and its graph changes only between steps.
+///
+/// The ``Placement``, which assigns keys to workers, never changes. When the cluster assigns its work anew (a new
+/// generation), the node makes a new pool. After ``close(_:)`` every step fails.
 package final class WorkerPool: Sendable {
     package let placement: Placement
     package let connectors: ConnectorRegistry
@@ -40,8 +44,8 @@ package final class WorkerPool: Sendable {
     private let collector: StepCollector
     package let service: ReadService
 
-    /// Starts the threads of the workers of member number `member` in the placement. A pool that goes on with the
-    /// shards of a closed one needs its `threads`.
+    /// Starts the threads of the workers that the placement gives to its member number `member`, which is this node. A
+    /// pool that takes over the shards (the workers' parts of the views) of a closed pool needs that pool's `threads`.
     package init(
         _ placement: Placement, member: Int, log: any EventLog, connectors: ConnectorRegistry, edgeBytesMax: Int,
         memory: ViewMemory? = nil, former: PreviousWorkers? = nil, threads: Threads? = nil
@@ -87,7 +91,7 @@ package final class WorkerPool: Sendable {
         }
     }
 
-    /// Stops these operators of relations, even within a step. They are removed later.
+    /// Stops the operators `nodes` of the relations `names`, even within a step. The operators are removed later.
     package func giveUp(_ names: Set<RelationID>, only nodes: Set<OperatorID>) {
         for worker in local { fabric.mailbox(of: worker).post(.giveUp(names, nodes)) }
     }
@@ -244,7 +248,7 @@ package final class WorkerPool: Sendable {
         }
     }
 
-    /// How long workers may take to finish their batches. The state of one that is stopped within a batch is lost.
+    /// How long workers may take to finish their batches. A worker that is stopped within a batch loses its state.
     private static let haltLimit = Duration.milliseconds(250)
 
     /// The totals of the sinks, summed over the workers.
@@ -256,7 +260,7 @@ package final class WorkerPool: Sendable {
         return totals
     }
 
-    /// Bytes that the views of this node keep, those that are being built too.
+    /// The bytes that the views of this node keep, including the views that are being built.
     package func viewBytes() async -> Int {
         var sum = 0
         for workerActor in workerActors { sum += await workerActor.viewBytes }

@@ -1,5 +1,9 @@
-/// A change that is made to a relation in place, so that the relation keeps its id and its operators and nothing is
-/// rebuilt. Each property that is nil leaves that part of the relation as it is.
+/// Some changes of a table or sink, such as another allowed lateness, do not require any rows to be computed again. An
+/// alteration describes such a change, which the catalog applies in place: the relation keeps its id and its operators.
+/// Each property that is nil leaves that part of the relation as it is.
+///
+/// The rest of this file lets a release (a deployed change of the pipeline's SQL) list its changes in place, and
+/// detects the changes that nodes of an older software version cannot apply.
 package struct Alteration: Hashable, Sendable, Codable {
     /// The relation's CREATE statement with its new options.
     package var statement: String?
@@ -7,9 +11,11 @@ package struct Alteration: Hashable, Sendable, Codable {
     package var eventTime: TableSchema.EventTime?
     /// All options of a sink, under the names that it stores.
     package var sinkOptions: [String: String]?
-    /// A rule that is added to the table's ``TableSchema/timeRules``. Only the driver adds one.
+    /// A rule that is added to the table's ``TableSchema/timeRules``. Only the driver, the node that leads the
+    /// processing, adds such a rule.
     package var timeRule: TimeRule?
-    /// The generation whose driver has chosen where `timeRule` starts. A later driver may have read further.
+    /// The generation (the numbered assignment of work to nodes) whose driver has chosen where `timeRule` starts. The
+    /// driver of a later generation may have read beyond that start.
     package var generation: Int64?
 
     package init() {}

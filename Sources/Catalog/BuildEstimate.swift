@@ -1,11 +1,12 @@
-/// An estimate of the work that building a new version of a relation takes: which operators keep their state, which
-/// must be built, and what they are built from.
+/// A new or changed view must be filled before it can serve. That is quick if the view can reuse the state of running
+/// operators, and slow if it must read whole tables again. This estimate tells beforehand which state is kept, which
+/// operators must be built and from what, and whether the result will lack records that were already deleted.
 package struct BuildEstimate: Sendable {
     /// The stateful operators of existing relations that the new version shares, or whose state it takes over.
     package var kept: [GraphNode] = []
     /// The operators with state that are not in ``kept``, and so must be built.
     package var built: [GraphNode] = []
-    /// The relations whose state or rows it is built from.
+    /// The relations from whose state or rows the new version is built.
     package var fromState: Set<RelationID> = []
     /// The tables whose records are read again.
     package var tablesRead: Set<RelationID> = []
@@ -39,7 +40,7 @@ extension CatalogState {
         return estimate
     }
 
-    /// The operators with state that feed these, up to the views and tables that they read.
+    /// Returns the stateful operators of other relations that feed `own`. The search stops at views and tables.
     private func sharedState(of own: [GraphNode]) -> [GraphNode] {
         var shared: Set<OperatorID> = Set(own.flatMap(\.inputs)).subtracting(own.map(\.id))
         var found: [GraphNode] = []

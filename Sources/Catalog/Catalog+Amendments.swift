@@ -1,5 +1,6 @@
-// Keeps a table's amendments when the table is dropped and created again. An amendment corrects records of the table's
-// topic by their offsets, so it must also hold for the next table that reads this topic.
+// Keeps a table's amendments when the table is dropped and created again. An amendment is a user's correction, which
+// cancels accepted records or admits refused ones. It names the records by their offsets in the table's topic (its part
+// of the log). The topic outlives the table, so the amendment must also hold for the next table that reads it.
 
 extension Deployment {
     /// Gives a new table these amendments.
@@ -19,7 +20,8 @@ extension CatalogState {
             guard let table: TableSchema = gone.schema, let amendments: [Amendment] = table.amendments,
                 table.options["storage"] != "virtual",
                 relations(with: .topic(table.topic)).allSatisfy({ ids.contains($0.id) || $0.inactive != nil }),
-                // A version that has outlived the one that served may lack its last amendment.
+                // An inactive version of the table that is dropped after the active version may lack the last
+                // amendment, so it must not overwrite the list that the active version has left.
                 gone.inactive == nil || left[table.topic] == nil
             else { continue }
             left[table.topic] = amendments

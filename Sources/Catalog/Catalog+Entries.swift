@@ -1,5 +1,6 @@
-/// Lists the catalog as users see it. A release may keep several versions of a relation, but only one version *serves*,
-/// which means that it has the relation's name. That version is called an *entry*, and the other ones are inactive.
+/// Lists the catalog as users see it. While a change of the pipeline's SQL is being deployed, or can still be rolled
+/// back, the catalog has both the old and the new version of a table or view. Only one version *serves*, which means
+/// that it has the relation's name. That version is called an *entry*, and the other versions are inactive.
 extension CatalogState {
     /// The active relations, in order of creation.
     package var entries: [Relation] { ordered.filter { $0.inactive == nil } }

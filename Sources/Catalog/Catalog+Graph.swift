@@ -21,13 +21,14 @@ extension Relation: Listed {
         case amended
         /// The relation has a memory limit of its own.
         case memory
-        /// The relation's plan may have a fault that this release has corrected.
+        /// The relation's plan was not yet checked for the bugs that this version of Dataprism has fixed.
         case unreviewed
         case sink, function, expectation, alert, plugins, inactive, type, recorded
     }
 
     package var traits: [Trait] {
-        // A table's former version holds its enums' labels itself, and must not go with them: its successor may still need its rows.
+        // A table's former version has its own copy of its enums' labels. It must not be dropped with those enums,
+        // because its successor may still need its rows. So it lists no dependencies.
         var traits: [Trait] = schema != nil && inactive?.role == .previous ? [] : dependencies.map(Trait.reads)
         traits += (constraints ?? []).compactMap(\.target).map(Trait.refers)
         traits += (indexes ?? []).map { Trait.index($0.name) }

@@ -1,14 +1,18 @@
-/// Supports sinks whose owner is restricted by row policies. The policies are compiled into such a sink's operators, so
-/// the sink also depends on the relations that the policies' sub-queries read. A digest of the policies shows when they
-/// have changed.
+/// A sink writes rows to another system with the rights of the role that owns it. If row policies hide some rows from
+/// that role, the sink must not write them, so the policies are compiled into the sink's operators.
+///
+/// This file handles two consequences. The operators are out of date once a policy changes, which a digest of the
+/// policies reveals. And the sink also depends on the relations that the policies' sub-queries read, so
+/// ``CatalogState/input(ofSink:)`` must pick out the relation that the sink really writes.
 extension Restriction {
     /// The option in which such a sink keeps the ``digest(ofInputsOf:_:restriction:)`` that it was planned with. No
     /// statement can set it.
     package static let sinkOption: String = "row_policies"
 
-    /// Tells whether a reader still gets the same parts of all that a sink reads. nil if the reader gets everything.
+    /// Returns a hash of the rows and columns that a role may read of the sink's inputs. The hash changes when those
+    /// rights change. Returns nil if the role may read everything.
     ///
-    /// - Parameter restriction: gives the reader's part of a relation, or nil if the reader may read nothing of it.
+    /// - Parameter restriction: gives the role's part of a relation, or nil if the role may read nothing of it.
     package static func digest(
         ofInputsOf sink: Relation, _ catalog: CatalogState, restriction: (RelationID) -> Restriction?
     ) -> String? {

@@ -1,6 +1,7 @@
-// Works out how the pipeline uses a source's table: which columns its views read, and whether its columns were
-// discovered at the external system or written by a user. The handling of schema changes in the external system depends
-// on these facts.
+// A source is a table that is filled from an external system, whose schema can change at any time. Whether such a
+// change is harmless depends on how the pipeline uses the table: dropping a column that no view reads breaks nothing.
+// This file works out those facts: which columns the views and sinks read, and whether the table's columns were
+// discovered at the external system or written by a user.
 
 extension Relation {
     /// The text in a CREATE statement that marks its columns as discovered at the source, and not written by a user.
@@ -39,7 +40,7 @@ extension CatalogState {
             nodes(ownedBy: [table.id]).filter { if case .source = $0.kind { true } else { false } }.map(\.id) + [first])
         let readers: [GraphNode] = nodes(from: starts).filter { $0.owner != table.id }
         var found: [Int: Set<RelationID>] = [:]
-        /// `sources` has the table's columns that each column of the node comes of.
+        /// `sources` has, for each column of the node, the table's columns from which that column is computed.
         func visit(_ node: OperatorID, _ sources: [Set<Int>]) {
             for reader in readers where reader.inputs.contains(node) {
                 func origins(_ columns: some Sequence<Int>) -> Set<Int> { Set(columns.flatMap { sources[$0] }) }

@@ -1,13 +1,16 @@
-/// The catalog: all relations with their names, the schemas, the connections, the releases and the deployed operators.
+/// The catalog: all relations (tables, views, sinks and the like) with their names, the schemas, the connections, the
+/// releases (deployed changes of the pipeline's SQL) and the deployed operators. In this file, a `GraphNode` or "node"
+/// of the graph is an operator. ``CatalogOperation``, at the end, lists the ways in which the catalog can change.
 ///
-/// The catalog is the result of applying the changes in the control log in order, so nodes that have read the same
-/// changes have the same catalog. The SQL compiler binds statements against a copy of it. Such a copy shares everything
-/// that it does not change, so a change costs little even in a large catalog.
+/// The catalog is the result of applying the changes in the control log, the cluster's shared log of decisions, in
+/// order. So cluster nodes that have read the same changes have the same catalog. The SQL compiler binds statements
+/// against a copy of the catalog. Such a copy shares everything that it does not change, so a change costs little even
+/// in a large catalog.
 ///
 /// Names are unique over all kinds of relation. A name is only bound to a ``RelationID``, and plans refer to the id.
 /// Operator ids are never reused, not even after a drop.
 package struct CatalogState: Sendable {
-    /// Tables, views and sinks that may be there together. More are refused when they are created.
+    /// The maximum number of tables, views and sinks together. Creating more is refused.
     package static let relationsMax = 100_000
 
     package private(set) var relations: Listing<Relation> = Listing()
@@ -99,7 +102,7 @@ package struct CatalogState: Sendable {
 
     package subscript(named name: String) -> Relation? { bindings[name].flatMap { self[$0] } }
 
-    /// The ids of all that can be looked up, also under a former name.
+    /// The ids of all relations that can be looked up, also under a former name.
     package var ids: Set<RelationID> { Set(relations.keys).union(former.keys) }
 
     private mutating func note(_ relation: Relation) {
@@ -224,7 +227,7 @@ package struct CatalogState: Sendable {
         if let topic: String = relation.schema?.topic { leftAmendments[topic] = nil }
         former[relation.id] = nil
         add(relation)
-        // The number in its id is used up, although it has no operator.
+        // The relation's id has used up an operator number, although the relation has no operator.
         if relation.hasNumber, deployment.graph.nodes.isEmpty { nextOperator += 1 }
         for node in deployment.graph.nodes {
             add(node)
@@ -233,8 +236,8 @@ package struct CatalogState: Sendable {
         if relation.schema == nil ? relation.inheritance != nil : relation.cut != nil { noteSuccessors(deployment) }
     }
 
-    /// Notes in the tables below a new version that its operators which take over former state have seen deleted
-    /// records, too.
+    /// An operator that takes over the state of a former operator also inherits the effects of records that have since
+    /// been deleted. This notes such operators in the tables that the new version reads, directly or indirectly.
     private mutating func noteSuccessors(_ deployment: Deployment) {
         let successors: [Int] = deployment.relation.inheritance?.operators.keys.sorted() ?? []
         var (open, seen): ([RelationID], Set<RelationID>) = (deployment.relation.dependencies, [])
@@ -287,7 +290,7 @@ package struct CatalogState: Sendable {
         }
     }
 
-    /// The table's records were deleted up to this append time.
+    /// Notes that the table's records were deleted up to this append time.
     package mutating func cut(_ table: RelationID, upTo time: Int64) {
         let next: Int = nextOperator
         let before: Relation.TrimPoint? = relations[table]?.cut
@@ -367,7 +370,7 @@ package indirect enum CatalogOperation: Hashable, Sendable, Codable {
     case drop([RelationID])
     /// Gives the relation another name. `statement` is its CREATE statement with that name.
     case bind(RelationID, name: String, statement: String)
-    /// Says whether a table's dead letters go with their records.
+    /// Says whether a table's dead letters (its refused records) are deleted when their records expire.
     case setDeadLetters(RelationID, areDropped: Bool)
     /// Sets ``Relation/memory``.
     case limit(RelationID, memory: Int?)
@@ -429,7 +432,7 @@ extension [CatalogOperation] {
         compactMap { if case .create(let deployment) = $0 { deployment } else { nil } }
     }
 
-    /// The pairs of versions that it exchanges, in a switch or a rollback.
+    /// The pairs of versions that these operations exchange, in a switch or a rollback.
     package var handovers: [(from: RelationID, to: RelationID)] {
         compactMap {
             if case .setInactive(let id, let inactive) = $0, let successor = inactive?.serving {

@@ -1,4 +1,5 @@
-/// A constraint that a table's definition states about its rows. ``TableRule`` says which writes must respect it.
+/// A PRIMARY KEY, UNIQUE, FOREIGN KEY or CHECK constraint of a table, as the catalog stores it. ``TableRule`` says
+/// which writes must respect it. This file also stores the texts of `COMMENT ON`, which can name a constraint.
 package struct Constraint: Hashable, Sendable, Codable {
     package enum Kind: String, Hashable, Sendable, Codable {
         case primaryKey = "PRIMARY KEY"
@@ -9,7 +10,7 @@ package struct Constraint: Hashable, Sendable, Codable {
 
     package var name: String
     package var kind: Kind
-    /// Places among the table's columns.
+    /// The indexes of the constrained columns in the table.
     package var columns: [Int]
     /// For a foreign key, the table and the columns that it refers to.
     package var target: RelationID?
@@ -22,7 +23,8 @@ package struct Constraint: Hashable, Sendable, Codable {
     /// The condition of a check, as it was written.
     package var check: String?
     package var comment: String?
-    /// Whether statements check a foreign key. nil for `NOT ENFORCED`, which all those of earlier releases are.
+    /// Whether statements check a foreign key. nil for `NOT ENFORCED`, which includes all foreign keys that earlier
+    /// versions of Dataprism have created.
     package var isEnforced: Bool?
     /// Whether the constraint was added with `NOT VALID`, so that older rows may break it. nil for no.
     package var isNotValid: Bool?

@@ -13,7 +13,7 @@ package struct Expectation: Hashable, Sendable, Codable {
     }
 
     package var action: Action
-    /// The relations that it is about, among its inputs. A `CHECK` has one.
+    /// The relations that the rule is about, among the view's inputs. A `CHECK` has one target.
     package var targets: [RelationID]
     /// The condition of a `CHECK`. nil for a query.
     package var check: String?
@@ -23,12 +23,12 @@ package struct Expectation: Hashable, Sendable, Codable {
     }
 }
 
-/// Marks a table that has the states of an alert. The coordinator runs the query, and writes them.
+/// Marks a table that has the states of an alert. The cluster's coordinator runs the query, and writes the states.
 package struct Alert: Hashable, Sendable, Codable {
     /// The alert's query as it was written. ``inputs`` has what its names stood for at that time.
     package var query: String
     package var inputs: [String: RelationID] = [:]
-    /// The columns that tell one firing from another, and the other ones.
+    /// `labels` are the columns that tell one firing from another, and `annotations` are the remaining columns.
     package var labels: [String] = []
     package var annotations: [String] = []
     package var severity: String?
@@ -56,8 +56,8 @@ extension CatalogState {
         entries(with: .expectation).filter { $0.inactive == nil && !behind($0).isDisjoint(with: ids) }
     }
 
-    /// The views, functions and sinks that an expectation holds while it is violated. Expectations go on, so that they
-    /// see the correction.
+    /// The views, functions and sinks that are frozen while an expectation with the action `hold` is violated. Other
+    /// expectations keep running, so that they see the correction.
     package func behind(_ expectation: Relation) -> Set<RelationID> {
         guard let own: Expectation = expectation.expectation, own.action == .hold else { return [] }
         var (reached, held): (Set<RelationID>, Set<RelationID>) = (Set(own.targets), [])

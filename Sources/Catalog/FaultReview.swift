@@ -1,7 +1,9 @@
-/// How far a materialized view or a sink has been checked for the faults that releases have corrected.
+/// Records how far a relation has been checked for bugs (faults) that later versions of Dataprism have fixed.
 ///
-/// A stored plan outlives the release that has made it. So after an upgrade, the node looks for the `KnownFault`s of all
-/// later revisions in each plan, and computes the affected relations again. See `docs/decisions/0121-upgrades-correct.md`.
+/// A view's plan is compiled once and stored, so upgrading the software does not repair a plan that a buggy version has
+/// made, or the wrong rows that came of it. Fixed bugs are therefore listed as `KnownFault`s with revision numbers.
+/// After an upgrade, the node looks in each plan for the faults of all revisions after ``revision``, and computes the
+/// affected relations again. See `docs/decisions/0121-upgrades-correct.md`.
 package struct FaultReview: Hashable, Sendable, Codable {
     /// The relation has no fault of this or an earlier revision, or its owner has chosen to keep its rows.
     package var revision: Int
@@ -12,7 +14,7 @@ package struct FaultReview: Hashable, Sendable, Codable {
 
     package struct Obstacle: Hashable, Sendable, Codable, CustomStringConvertible {
         package var description: String
-        /// When the node has met it, in microseconds since 1970.
+        /// When the node met the obstacle, in microseconds since 1970.
         package var time: Int64
 
         package init(_ description: String, time: Int64) {
@@ -23,8 +25,8 @@ package struct FaultReview: Hashable, Sendable, Codable {
 
     package init(revision: Int) { self.revision = revision }
 
-    /// The review of a relation that has none of the faults that this release knows. A release that corrects further faults
-    /// raises its revision.
+    /// The review of a relation that has none of the faults that this version of Dataprism knows. A version that fixes
+    /// further faults raises this revision.
     package static let passed = FaultReview(revision: 1)
 
     /// The review of a relation whose owner chooses at this time to keep its rows and its faulty plan.

@@ -1,6 +1,11 @@
-/// Decides where the operators of a new view or version get the rows that arrived before these operators existed. They
-/// get them from the state of the operators that they share with other relations, if that state has all the rows.
-/// Otherwise they read the log again.
+/// A new view must also reflect the rows that arrived before it existed. Reading them from the log again is slow, and
+/// impossible once old records are deleted. But running operators often hold those rows already: a join, for example,
+/// keeps both of its inputs.
+///
+/// This plan decides where the operators of a new view or version get the earlier rows. It walks upstream from the new
+/// operators through the operators that they share with other relations. Where an operator's state has all the rows,
+/// that state is *imported*. Any other shared operator is *copied*, which means that it runs a second time for the
+/// build. A table that the walk reaches is read from the log. In this file, a "node" is an operator.
 package struct ImportPlan: Sendable {
     /// A place in the graph of operators whose state supplies all rows that have passed it, and then their changes.
     package struct StateImport: Hashable, Sendable, Codable {
@@ -11,7 +16,7 @@ package struct ImportPlan: Sendable {
         package var view: RelationID?
         package var types: [DataType]
 
-        /// The node that stands for it among the ``ImportPlan/copies``.
+        /// The id under which the ``ImportPlan/copies`` read the imported rows.
         package var standIn: OperatorID { port.map { OperatorID(1 << 40 + 2 * node.rawValue + $0) } ?? node }
     }
 
@@ -27,7 +32,7 @@ package struct ImportPlan: Sendable {
     package private(set) var tables: Set<RelationID> = []
     /// The copies whose original's state comes from deleted records. These copies would not give the same rows again.
     package private(set) var lost: Set<OperatorID> = []
-    /// Operators that do not run again and may have met row errors.
+    /// The operators that do not run again, and that may have met row errors (rows whose computation failed).
     package private(set) var fallible: Set<OperatorID> = []
 
     private let catalog: CatalogState
@@ -219,8 +224,9 @@ package struct ImportPlan: Sendable {
 }
 
 extension CatalogState {
-    /// The inputs of other relations' joins that have the rows which these operators read. A view reads the filters and projections
-    /// before another view's join only if their records are deleted, and the join alone has their rows.
+    /// Returns the inputs of other relations' joins that hold the rows which the `new` operators read. Such a join
+    /// *lends* its rows. A view reads the filters and projections before another view's join only if the table's
+    /// records are deleted, so that the join alone still has the rows.
     package func joinInputs(lentTo new: [GraphNode]) -> [ImportPlan.StateImport] {
         let own = Set(new.map(\.id))
         var read: [OperatorID: OperatorKind] = [:]
@@ -246,7 +252,7 @@ extension CatalogState {
         return imports
     }
 
-    /// The node whose rows one of the ``joinInputs(lentTo:)`` has.
+    /// Returns the operator whose output is held by `stateImport`, which is one of the ``joinInputs(lentTo:)``.
     package func origin(ofLent stateImport: ImportPlan.StateImport) -> OperatorID? {
         stateImport.port.flatMap { node(node(stateImport.node)?.inputs[$0]) }?.inputs.first
     }
@@ -274,7 +280,7 @@ extension OperatorKind {
         }
     }
 
-    /// Whether the operator's state tells all rows that it has given and not taken back.
+    /// Whether the operator's present output can be rebuilt from its state.
     fileprivate var keepsOutput: Bool {
         switch self {
         case .upsert: true
@@ -296,7 +302,7 @@ extension GraphNode {
 }
 
 extension AggregateCall {
-    /// Whether the call's result may be a row error, as far as easily seen.
+    /// Whether the call may fail for a row. This is a cautious guess from the function and the type alone.
     package var mayFail: Bool {
         ![.count, .min, .max, .boolAnd, .boolOr].contains(function)
             && !([.sum, .avg].contains(function) && [.bigint, .numeric].contains(type))

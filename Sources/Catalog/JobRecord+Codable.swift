@@ -1,5 +1,8 @@
-/// Encodes and decodes the records of jobs for the control log. Erasures and partial replays are stored with the fields
-/// of a release, and this file hides that format from all other code.
+/// Encodes and decodes the records of long-running jobs for the control log, the cluster's shared log of decisions.
+///
+/// All kinds of job are stored in the format of one kind, the release (a deployed change of the pipeline's SQL). So an
+/// erasure of records or a partial replay is written with the fields of a release, and is recognised by its state and
+/// its fields when it is read. This file hides that format from all other code.
 extension JobRecord: Codable {
     private struct Stored: Codable {
         var number: Int
@@ -30,7 +33,8 @@ extension JobRecord: Codable {
         let state: String = try decoder.container(keyedBy: Key.self).decode(String.self, forKey: .state)
         if Release.State(rawValue: state) != nil {
             let release = try Release(from: decoder)
-            // Both kinds can be discarded. A release rebuilds only what has an old version.
+            // Both a release and a replay can have the state `discarded`. They differ in that each relation that a
+            // release rebuilds has an old version.
             let isReplay: Bool =
                 release.state == .discarded && !release.members.isEmpty
                 && release.members.allSatisfy { $0.change == .rebuilt && $0.old == nil }

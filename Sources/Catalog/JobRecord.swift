@@ -1,5 +1,7 @@
-/// The record of one job, such as a release, an erasure or a replay, as the control log stores it. Jobs of all kinds
-/// share one list and one sequence of numbers, which `SHOW RELEASES` shows.
+/// Some statements start work that takes long and must survive a restart: a release (a deployed change of the
+/// pipeline's SQL), an erasure of records, or a replay that computes rows of views again. The catalog keeps this record
+/// of each such job, with its state and who began it. Jobs of all kinds share one list and one sequence of numbers,
+/// which `SHOW RELEASES` shows.
 package indirect enum JobRecord: Hashable, Sendable {
     case release(Release)
     case erasure(ErasureRecord)
@@ -63,7 +65,7 @@ package indirect enum JobRecord: Hashable, Sendable {
         }
     }
 
-    /// Whether the list of jobs keeps this job however old it is. All releases of Dataprism must agree on that.
+    /// Whether the list of jobs keeps this job however old it is. All versions of Dataprism must agree on that.
     var mustStay: Bool {
         switch self {
         case .release(let release): release.isKept || release.isPending || release.withdrawnPlugins != nil
@@ -108,7 +110,8 @@ package struct ErasureRecord: Hashable, Sendable {
     }
 }
 
-/// A partial replay, which needs no new versions. While it runs, no release changes its views.
+/// The record of a partial replay, which computes some rows of views again without making new versions of the views.
+/// While it runs, no release changes those views.
 package struct ReplayRecord: Hashable, Sendable {
     package enum State: String, Sendable { case replaying, replayed, discarded }
 
@@ -124,13 +127,14 @@ package struct ReplayRecord: Hashable, Sendable {
     }
 }
 
-/// The record of a job by which releases before 0.7.0 gave a table a primary key. Only they can read its progress.
+/// The record of a job by which Dataprism before 0.7.0 gave a table a primary key. Only those software versions can
+/// read its progress.
 package struct FeatureRecord: Hashable, Sendable {
     package enum State: Hashable, Sendable, Codable {
         /// The job is running. `progress` is JSON.
         case running(progress: String, isCancelled: Bool)
         case done
-        /// The note has the message.
+        /// The job has failed. The `note` of its head has the message.
         case failed(Release.Failure)
     }
 

@@ -1,9 +1,10 @@
-/// An index of the deployed operators by what they compute, so that a new relation can share an equal operator instead
-/// of building a second one.
+/// If two views contain the same join or aggregation, it should run and keep its state only once. This is an index of
+/// the deployed operators (the nodes of the dataflow graph) by what they compute, so that a new relation can share an
+/// equal operator instead of building a second one.
 ///
-/// The index has the operators whose rows a replay of the tables reproduces, which means that no view's rows flow into
-/// them. An operator is shared only if it keeps state or reads one that does. Sharing stateless operators over tables
-/// would cost more in bookkeeping than running them twice.
+/// The index has the operators whose rows can be reproduced by reading the tables again (a replay), which means that no
+/// view's rows flow into them. An operator is shared only if it keeps state or reads one that does. Sharing stateless
+/// operators over tables would cost more in bookkeeping than running them twice.
 package struct KnownNodes: Sendable {
     package struct Key: Hashable, Sendable {
         package var kind: OperatorKind
@@ -48,7 +49,8 @@ package struct KnownNodes: Sendable {
         }
     }
 
-    /// Adds a node whose inputs were added before. `cut` is set if it gives the rows of a table that has lost some.
+    /// Adds a node whose inputs were added before. `cut` is set if the node gives the rows of a table whose older
+    /// records were deleted.
     mutating func add(_ node: GraphNode, cut: Relation.TrimPoint? = nil) {
         let inputs: [Facts] = node.inputs.compactMap { facts[$0] }
         var isShareable: Bool = inputs.contains(where: \.isShareable)

@@ -20,7 +20,8 @@ package struct Namespace: Hashable, Sendable, Codable {
     /// The id by which grants refer to the schema.
     package var id: String { "schema \(number)" }
 
-    /// The name of a relation in all places that take one text: `orders` in `public`, and else `sales.orders`.
+    /// Returns a relation's name as one text: `orders` in the schema `public`, and `sales.orders` in the schema
+    /// `sales`.
     package static func fullName(_ name: String, in schema: String) -> String {
         schema == standard ? name : "\(schema).\(name)"
     }

@@ -1,12 +1,13 @@
-// Transfers a partial backfill to new versions of its views. A partial backfill computes only some of a view's rows
-// again, and it names operators by their ids. New versions have other ids, so this file pairs their operators with the
-// old ones.
+// When a user corrects a few records of a table, most rows of its views stay right. A partial backfill is a plan that
+// computes only the affected rows again and keeps the rest. That plan names the operators of the running views by id.
+// If the views get new versions, their operators have other ids. This file pairs the new operators with the old ones,
+// and rewrites the plan for the new versions.
 
 extension PartialBackfill {
-    /// This partial backfill names the nodes of old versions. The result names those of their new versions, which take the rest
-    /// from the old ones. nil unless both have the same plans.
+    /// Returns this plan with the operators of the new versions, which take the unaffected rows from the old versions.
+    /// Returns nil unless the old and the new versions have the same operators.
     ///
-    /// - Parameter views: the nodes of the new views, with those of the old ones.
+    /// - Parameter views: maps the operator of each new view to the operator of its old version.
     package func carried(to views: [OperatorID: OperatorID], _ catalog: CatalogState) -> PartialBackfill? {
         let nodes: [OperatorID: GraphNode] = Dictionary(catalog.nodes.map { ($0.id, $0) }) { $1 }
         var (olds, news): ([OperatorID: OperatorID], [OperatorID: OperatorID]) = ([:], [:])

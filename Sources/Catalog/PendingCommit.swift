@@ -1,10 +1,12 @@
-/// A transaction that has changed the catalog, and whose rows may not have reached their topics yet. Until they have,
-/// the rows are in a journal.
+/// A SQL transaction can both change the catalog and write rows, as with CREATE TABLE followed by INSERT. The catalog
+/// and the tables' topics (their parts of the log) are not written in one step, so the rows first go to a journal, and
+/// the change of the catalog carries this record of them. The record stays in the catalog until the rows have reached
+/// their topics, so that nobody sees half of the transaction.
 package struct PendingCommit: Hashable, Sendable, Codable {
     package var id: Int64
     /// For each topic, the offsets of its records in the journal.
     package var rows: [String: OffsetSet]
-    /// The relations and versions that its change has made, or has given other readers.
+    /// The relations and versions that the transaction has created, or has given other readers.
     package var created: [RelationID]?
 
     package init(id: Int64, rows: [String: OffsetSet]) {

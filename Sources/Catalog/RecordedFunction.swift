@@ -1,4 +1,6 @@
-/// Marks a table as the store of the answers of a recorded function, which is a function that is not pure. See
+/// A view may call a model or a web service, which can answer differently each time. To get the same rows when the view
+/// is computed again, Dataprism stores each answer in a table. Such a function is a *recorded function*. This type
+/// marks the table of answers in the catalog, and says who gives the answers. See
 /// `docs/decisions/0094-recorded-functions.md`.
 ///
 /// The table has the function's name. Its columns are the function's parameters, followed by ``ownColumns``. Its key
@@ -10,7 +12,7 @@ package struct RecordedFunction: Hashable, Sendable, Codable {
     /// The text before the arguments in the message of a ``waiting`` error. It is a stored format.
     package static let unanswered: String = " has no answer yet for "
 
-    /// Answers of other versions do not count.
+    /// The function's version. Answers that were recorded for another version are not used.
     package var version: Int
     /// The key of the plug-in's item that answers. nil if a service does.
     package var code: String?

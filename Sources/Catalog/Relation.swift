@@ -12,9 +12,10 @@ package struct Deployment: Hashable, Sendable, Codable {
     package var isBackground: Bool?
     /// The table whose grants the new relation gets. The same change drops that table.
     package var succeeds: RelationID?
-    /// For a table that an amendment replaces: what can differ in its views, by the nodes that they have now.
+    /// For a table that gets a new version because its records were corrected: which rows of its views can differ. The
+    /// plan names the operators that the views have now.
     package var partialBackfill: PartialBackfill?
-    /// The notice for the client of the statement. It is not stored.
+    /// The notice for the client that sent the statement. It is not stored.
     package var notice: String?
 
     private enum CodingKeys: String, CodingKey {
@@ -61,19 +62,20 @@ package struct Relation: Hashable, Sendable {
     package var zone: String?
     /// Whether `01/02/2024` in ``statement`` is a day in February. nil for no.
     package var readsDayFirst: Bool?
-    /// Whether the plain views and functions below a materialized view compute in that view's time zone and date style, as
-    /// they do in a query. nil if a release before 0.7.0 has created the view: each of them then computes in its own.
+    /// Whether the plain views and functions below a materialized view compute in that view's time zone and date style,
+    /// as they do in a query. nil if Dataprism before 0.7.0 has created the view: each of them then computes in its
+    /// own.
     package var passesStyleOn: Bool?
     /// The statement as the user wrote it. A new name replaces the relation's own.
     package var statement: String
-    /// The relation's place in the order of creation, which the control log's fold sets.
+    /// The relation's place in the order of creation. It is set when the control log's record is applied.
     package var sequence: Int64
     /// For a table, the last deletion of its records. nil if there was none.
     package var cut: TrimPoint?
     /// The relation may lack records up to this append time, because they were deleted before it was created. nil if it
     /// has all.
     package var since: Int64?
-    /// For a table with a retention: whether dead letters go with their records. nil for no.
+    /// For a table with a retention: whether its dead letters (refused records) expire with the records. nil for no.
     package var dropsDeadLetters: Bool?
     /// For a materialized view, the bytes that it may keep on one node. nil if only the node's limit holds.
     package var memory: Int?
@@ -92,7 +94,8 @@ package struct Relation: Hashable, Sendable {
     package var constraints: [Constraint]?
     /// The relation's indexes in order of creation, or nil if it has none.
     package var indexes: [RelationIndex]?
-    /// Set if the relation is a version that a release keeps, but that does not serve.
+    /// Set if the relation is a version that does not answer to its name: a release (a deployed change of the
+    /// pipeline's SQL) is building it, or keeps it for a rollback.
     package var inactive: InactiveVersion?
 
     /// The keys of the plug-ins' items that its statement itself calls, sorted. nil if there are none.
@@ -100,7 +103,8 @@ package struct Relation: Hashable, Sendable {
 
     /// For a view, whether it is built from the state of what it shares (``ImportPlan``). nil for no.
     package var sharesState: Bool?
-    /// The orders that statistics gave its joins, by what they join. New versions keep them, and so can share state.
+    /// The join orders that were chosen from statistics, by the joined inputs. New versions keep these orders, and so
+    /// can share state.
     package var joinOrders: [String: [Int]]?
     /// Set for a view that calls recorded functions, but reads none as a table. Its owner then needs only EXECUTE on them.
     package var onlyCalls: Bool?
@@ -113,10 +117,11 @@ package struct Relation: Hashable, Sendable {
 
     /// The expectations that keep rows of its inputs from it. nil if there are none.
     package var exclusions: [RelationID]?
-    /// How far a materialized view or a sink was checked for known faults. nil if a release before 0.7.0 has planned
-    /// it, and no later one has checked it.
+    /// How far a materialized view or a sink was checked for known bugs. nil if Dataprism before 0.7.0 has planned it,
+    /// and no later version has checked it.
     package var review: FaultReview?
 
+    /// A deletion of a table's old records, and the operators whose state still reflects those records.
     package struct TrimPoint: Hashable, Sendable, Codable {
         /// Operators with lower ids have seen the deleted records.
         package var nextOperator: Int
@@ -193,7 +198,8 @@ package struct Relation: Hashable, Sendable {
         return deployment
     }
 
-    /// This new sink goes on where `sink` stops, which the same change drops. If it `beginsAnew`, it writes all its rows.
+    /// Makes this new sink continue where `sink` stops, which the same change drops. If the new sink `beginsAnew`, it
+    /// writes all its rows.
     package mutating func follow(_ sink: Relation, beginsAnew: Bool, _ catalog: CatalogState) {
         (formerName, history, orders) = (sink.formerName, sink.history, sink.orders)
         (namespace, comment, columnComments) = (sink.namespace, sink.comment, sink.columnComments)

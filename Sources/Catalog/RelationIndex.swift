@@ -10,7 +10,8 @@ package struct RelationIndex: Hashable, Sendable, Codable {
     package var isUnique: Bool
     /// Whether the index has all columns of the relation's key. Only then are its values sure to be unique.
     package var coversKey: Bool
-    /// Whether the shards build the index. They do not for a table without a key, or if the index has no ``keys``.
+    /// Whether the index is really built, by the shards (the workers' parts of the relation). It is not built for a
+    /// table without a key, or if it has no ``keys``.
     package var isKept: Bool
     /// The text that `pg_get_indexdef` prints after the relation's name, such as `USING btree (a, b DESC)`.
     package var definition: String

@@ -1,6 +1,7 @@
-// The parts of a release's record that are not versions of relations: the effects that the user has accepted, the
-// changes of rights and connections, and where the release came from. A release is a change of the pipeline that takes
-// effect at once as a whole.
+// A release is a deployed change of the pipeline's SQL, which takes effect as a whole in one step, the switch. Besides
+// new versions of tables and views, its record must hold what this file defines: the harmful effects that the user has
+// accepted, such as dropping a column; the changes of rights and connections that come with the switch; the effects
+// that were found in external systems; and the git commit and message that the release came from.
 
 extension Release {
     /// What a release holds besides relations, and what its user has agreed to.
@@ -77,8 +78,8 @@ extension Release {
     package var isOfStatement: Bool { terms?.isOfStatement ?? (file == nil) }
 
     /// Whether the release stands for changes in a source's external system that nobody has accepted yet. Such a
-    /// release has built nothing. Its digest is the source's topic, and it has a failure if the table gets no changes
-    /// meanwhile.
+    /// release has built nothing. Its `digest` holds the name of the source's topic, and its `failure` is set if the
+    /// table gets no changes meanwhile.
     package var isPending: Bool { state == .blocked && !isKept }
 
     package var stoppedSinks: [Deployment] { members.compactMap { $0.old?.stopped ?? $0.new?.stopped } }

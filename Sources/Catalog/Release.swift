@@ -1,12 +1,15 @@
-/// The record of a release: a change of the pipeline whose new versions of relations are built beside the versions that
-/// serve, and then take over their names in one change of the catalog, the *switch*.
+/// The record of a release: a change of a running pipeline's SQL (not a version of the software). So that queries go on
+/// undisturbed, the new versions of the affected relations are built beside the versions that *serve*, which means that
+/// answer to the relations' names. The new versions then take over the names in one change of the catalog, the
+/// *switch*. The old versions can be kept for a while, for a rollback.
 ///
 /// This type is only the record. The change that stores it also creates, moves or drops the relations.
 package struct Release: Hashable, Sendable, Codable {
     package enum State: String, Sendable, Codable {
         /// The new versions are inactive, or are being built.
         case staged
-        /// Like `staged`, but the gate has refused the new versions. The next release takes their place.
+        /// Like `staged`, but the gate (the rules that a release must pass) has refused the new versions. The next
+        /// release takes their place.
         case blocked
         case switched
         case rolledBack = "rolled back"
@@ -54,7 +57,7 @@ package struct Release: Hashable, Sendable, Codable {
         package var owner: String?
         /// The relation as it was, while it waits to be built again after an amendment. nil at all other times.
         @Indirect package var outdated: Relation?
-        /// A sink as it was when the release dropped it. With this it goes on where it stopped.
+        /// A sink as it was when the release dropped it. From this the sink can continue where it stopped.
         package var stopped: Deployment?
         /// For a recorded function: ``Relation/questionDigests``. Its answers outlive the release.
         package var questions: [String: String]?
@@ -102,11 +105,11 @@ package struct Release: Hashable, Sendable, Codable {
     package struct File: Hashable, Sendable, Codable {
         package var name: String
         package var relations: [String]
-        /// The ids of the effects that its settings have accepted for this release. While the settings keep such an id, it
-        /// accepts nothing more. nil for none.
+        /// The ids of the effects that the file's settings have accepted for this release. An id that stays in the
+        /// settings accepts nothing in later releases. nil for none.
         package var spentIDs: [String]?
-        /// Its statements about rights. The next release takes back what it no longer states. nil for none, and for the
-        /// files that 0.6.0 has released.
+        /// The file's statements about rights. The next release revokes what the file no longer states. nil for none,
+        /// and for the files that Dataprism 0.6.0 has released.
         package var rights: [String]?
 
         package init(name: String, relations: [String]) { (self.name, self.relations) = (name, relations) }
@@ -155,7 +158,8 @@ package struct Release: Hashable, Sendable, Codable {
     /// A further remark, such as why the release was blocked.
     package var note: String?
     package var failure: Failure?
-    /// The keys of the versions of plug-ins' functions that it has brought in, while it is rolled back. nil for none.
+    /// While the release is rolled back: the keys of the versions of plug-in functions that it had brought in. nil for
+    /// none.
     package var withdrawnPlugins: [String]?
 
     /// How many releases the catalog remembers. Older releases are forgotten.

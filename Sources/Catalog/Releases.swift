@@ -1,5 +1,6 @@
-/// The part of the catalog that records releases and other jobs, and the pipeline files that were released. Beyond
-/// `Release.keptMax` jobs, old ones are forgotten.
+/// The catalog's history of releases (deployed changes of the pipeline's SQL) and of other long-running jobs, such as
+/// erasures. It also remembers which relations each released pipeline file has, for comparison with that file's next
+/// release. Beyond `Release.keptMax` jobs, old ones are forgotten.
 package struct Releases: Hashable, Sendable {
     /// The jobs, the newest last.
     package private(set) var jobs: [JobRecord] = [] { didSet { all = jobs.compactMap(\.release) } }
@@ -7,7 +8,8 @@ package struct Releases: Hashable, Sendable {
     package private(set) var all: [Release] = []
     /// The pipeline files that were released, as they are now.
     package private(set) var files: [Release.File] = []
-    /// The files for which a node of 0.6.0 lets harmful changes of sources wait. All nodes must fold the same state.
+    /// The files for which a node of Dataprism 0.6.0 makes harmful schema changes of sources wait for a user. The set
+    /// is maintained because all nodes must derive the same state from the control log.
     private var consenting: Set<String> = []
 
     package init() {}
@@ -22,7 +24,7 @@ package struct Releases: Hashable, Sendable {
     /// The releases that keep a version which does not serve.
     package var kept: [Release] { all.filter(\.isKept) }
 
-    /// The changes of sources' other sides that wait for a user.
+    /// The schema changes in sources' external systems that wait for a user to accept them.
     package var pending: [Release] { all.filter(\.isPending) }
 
     /// The erasures that are not finished.
@@ -33,7 +35,7 @@ package struct Releases: Hashable, Sendable {
 
     package var nextNumber: Int { (jobs.last?.head.number ?? 0) + 1 }
 
-    /// Beyond the newest ones, files are forgotten once all their relations are gone.
+    /// Forgets the files whose relations are all gone, except for the newest `Release.keptMax` files.
     mutating func forgetFiles(_ isGone: (_ relation: String) -> Bool) {
         files =
             files.dropLast(Release.keptMax).filter { !$0.relations.allSatisfy(isGone) } + files.suffix(Release.keptMax)

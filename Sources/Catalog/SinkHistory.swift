@@ -1,17 +1,20 @@
-/// The inputs that a sink had before its present one.
+/// A sink writes the rows of a view or table, its *input*, to another system. When that view is redefined, the other
+/// system still holds the rows of the old definition, and the sink must be able to compute what it has written. This
+/// history therefore keeps the operators of the sink's former inputs, which may be gone from the catalog.
 ///
-/// To exchange its input, a sink is dropped and created again in one change. The new relation carries this, so the sink
-/// keeps its identity, and what it has written can be computed although the former inputs may be gone.
+/// To exchange its input, a sink is dropped and created again in one change. The new relation carries the history, so
+/// the sink also keeps its identity.
 package struct SinkHistory: Hashable, Sendable, Codable {
     /// The place of the sink's first relation in the order of creation.
     package var id: Int64
-    /// The newest last.
+    /// The former inputs, the newest last.
     package var inputs: [SinkInput]
     /// The sequence number of the last input whose output no longer counts, because the sink has begun anew. nil if it
     /// never has.
     package var forgetsUpTo: Int64?
 
-    /// How many of the newest inputs are kept. The driver adds the older inputs that the sink's last batch names.
+    /// How many of the newest inputs are kept. The driver (the node that leads the processing) adds the older inputs
+    /// that the sink's last batch names.
     package static let inputsMax = 8
 }
 
@@ -21,7 +24,8 @@ package struct SinkInput: Hashable, Sendable, Codable {
     package var sequence: Int64
     /// The nodes in topological order, so the sink's own node is the last. The nodes of tables are left out.
     package var nodes: [GraphNode]
-    /// The versions of tables that it has read, so that these can be dropped. nil if the sink does without them.
+    /// The versions of the tables that the input has read, so that the catalog can drop them. nil if the sink does
+    /// without them.
     package var tables: [Table]?
 
     package struct Table: Hashable, Sendable, Codable {

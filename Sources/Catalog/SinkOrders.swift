@@ -1,8 +1,10 @@
-/// The commands that administrators have given to a sink or a source, as the catalog stores them.
+/// The commands that administrators have given to a sink or a source, such as to pause, to skip a refused row or to try
+/// again. The catalog stores them with the relation, so they survive restarts and reach whichever node runs it.
 package struct SinkOrders: Hashable, Sendable, Codable {
     /// Whether the sink is paused. It then writes nothing, and its changes wait.
     package var isPaused: Bool = false
-    /// The place of a refused row that is to become a dead letter. No later row has the same place.
+    /// The position of a row that the target has refused, and that the sink is to set aside as a dead letter. No later
+    /// row has the same position.
     package var skipped: String?
     /// For a source: the catalog's version when it was last told to begin again.
     package var resetAt: Int64?

@@ -1,5 +1,7 @@
-/// A ``Relation`` in the form in which control records and snapshots store it. The stored form has only four kinds of
-/// relation, and further fields distinguish the other kinds.
+/// A ``Relation`` (a table, view or other named object of the catalog) in the form in which the control log and
+/// snapshots store it. The stored form has only four kinds of relation, and optional fields distinguish the other
+/// kinds: an alert, for example, is stored as a table with the field `alert`. This file converts between the two forms,
+/// so that ``Relation`` can change while the stored format stays readable.
 private struct StoredRelation: Codable {
     enum Kind: Codable {
         case table(TableSchema)

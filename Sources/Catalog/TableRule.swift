@@ -1,5 +1,8 @@
-/// A constraint or a unique index that every write to a table must respect. The primary key and `NOT NULL` are no rules,
-/// because the table itself keeps them when it reads its records.
+/// A constraint or a unique index that every write to a table must respect: a CHECK, a unique key or a foreign key. The
+/// SQL compiler needs to know what a write could break, so this file collects a table's rules from its constraints, its
+/// indexes and the foreign keys of other tables. A rule's kind says what it takes to check the rule.
+///
+/// The primary key and `NOT NULL` are not rules, because the table itself enforces them when it reads its records.
 package struct TableRule: Hashable, Sendable {
     package enum Kind: Hashable, Sendable {
         /// A `CHECK`, which each row keeps or breaks by itself.

@@ -1,10 +1,13 @@
-/// A change of a materialized view that holds only for later records. It keeps the logic of the version that it has ended,
-/// because that logic still applies to the earlier records. See `docs/decisions/0127-from-now-on.md`.
+/// A user can change a materialized view "from now on": for example, a new tax rate is to apply to future orders, while
+/// past orders keep the old rate. This is the catalog's record of such a change. It keeps the offsets at which the new
+/// query begins, and the former query, which still applies to the earlier records whenever the view is computed again.
+/// See `docs/decisions/0127-from-now-on.md`.
 package struct ViewStart: Hashable, Sendable, Codable {
     /// Where the later records begin, for each topic that the view reads.
     package var offsets: [StartOffsets]
     /// When the change was staged, in microseconds since 1970.
     package var time: Int64
+    /// The number of the release (the deployment of SQL) that made the change.
     package var release: Int
     /// What could not be carried over, in whole sentences.
     package var notes: [String] = []

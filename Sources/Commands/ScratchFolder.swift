@@ -1,7 +1,7 @@
 internal import Foundation
 
 /// The path of a temporary folder for a command's own files. The caller creates the folder when it needs it. The folder
-/// is deleted when this object is released.
+/// is deleted when this object is deallocated.
 package final class ScratchFolder: Sendable {
     package let path: String
 

@@ -1,20 +1,22 @@
 package import Dataflow
 internal import Synchronization
 
-/// One worker's sizes and operator statistics at one moment, for monitoring.
+/// The sizes and operator statistics of one worker (a thread that computes views) at one moment, for monitoring.
+/// ``WorkerSampler`` fetches these samples.
 package struct WorkerSample: Sendable {
     package var views: [RelationID: ViewShard.Size] = [:]
     package var backlogs: [RelationID: ViewShard.Size] = [:]
     package var tables: [RelationID: ViewShard.Size] = [:]
-    /// The statistics of the main dataflow's operators; `aside` has those of other dataflows. An operator may occur
-    /// twice.
+    /// The statistics of the operators that serve the pipeline. `aside` has the statistics of the other dataflows, such
+    /// as backfills. An operator may occur twice.
     package var operators: [OperatorStatistics] = []
     package var aside: [OperatorStatistics] = []
     /// Whether the figures are old, because the worker is in the middle of a long batch.
     package var isOld: Bool = false
 }
 
-/// Asks a worker for a sample, and does not wait for one that is in a long batch.
+/// Asks a worker for a sample. A worker cannot answer in the middle of a long batch, and monitoring must not hang
+/// meanwhile, so the sampler waits only briefly.
 final class WorkerSampler: Sendable {
     private let workerActor: WorkerActor
     private let state: Mutex<(last: WorkerSample, waiter: AsyncSignal?)> = Mutex((WorkerSample(), nil))

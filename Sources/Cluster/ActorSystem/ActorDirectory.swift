@@ -1,7 +1,9 @@
 internal import Distributed
 internal import Synchronization
 
-/// The distributed actors of this node by name, and the known incarnations of other nodes.
+/// The bookkeeping of ``ClusterActorSystem``. It finds this node's distributed actors by name, so that an incoming call
+/// reaches its target. It also tracks the incarnations of other nodes (an incarnation is one run of a node, from
+/// joining until leaving), so that a call to a run that has ended fails at once, and watchers learn of the end.
 final class ActorDirectory: Sendable {
     private struct WeakActor {
         weak var actor: (any DistributedActor)?

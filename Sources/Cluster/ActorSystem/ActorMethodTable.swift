@@ -1,9 +1,11 @@
 package import Distributed
 
-/// The distributed methods and error types that may cross the wire, by names of our own.
+/// The list of the distributed methods and error types that nodes may use in calls to each other, each under a name
+/// that is chosen by hand. Swift's own identifier of a method changes when its type is renamed, which would break calls
+/// between nodes of different builds. The names in this table stay through renames, and are never reused.
 ///
-/// Only this table gives meaning to a name on the wire. No symbol or type name is ever taken from a message. Names stay
-/// when types are renamed, and are never reused.
+/// The table is also an allow-list: only it gives meaning to a name on the wire, and no symbol or type name is ever
+/// taken from a message.
 package struct ActorMethodTable: Sendable {
     struct Method: Sendable {
         let name: String

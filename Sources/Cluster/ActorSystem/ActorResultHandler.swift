@@ -1,7 +1,8 @@
 internal import Distributed
 internal import Synchronization
 
-/// Turns the result or error of a distributed method into an answer.
+/// When another node has called a distributed method of this node, Swift's runtime hands the method's result or error
+/// to this handler. The handler encodes it as the answer that ``ClusterActorSystem`` sends back.
 package struct ActorResultHandler: DistributedTargetInvocationResultHandler {
     package typealias SerializationRequirement = Codable
 

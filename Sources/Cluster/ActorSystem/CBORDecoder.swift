@@ -1,5 +1,5 @@
-/// Decodes `Codable` values from CBOR. It ignores keys that the type does not know, because they come from a later
-/// version.
+/// Decodes `Codable` values from CBOR (RFC 8949), the binary format of the arguments and results of calls between
+/// nodes. It ignores keys that the type does not know, because they come from a node with a later software version.
 package struct CBORDecoder {
     private let limits: CBORValue.Limits
 

@@ -1,5 +1,5 @@
-/// Encodes `Codable` values as CBOR. Keyed containers become maps by name, so that fields can be added. `[UInt8]`
-/// becomes bytes.
+/// Encodes `Codable` values as CBOR (RFC 8949), the binary format of the arguments and results of calls between nodes.
+/// Keyed containers become maps by name, so that later software versions can add fields. `[UInt8]` becomes bytes.
 package struct CBOREncoder {
     private let limits: CBORValue.Limits
 

@@ -1,7 +1,7 @@
 internal import Binary
 
-/// A data item in the part of CBOR (RFC 8949) that control calls use: definite lengths, text keys, 64-bit floats, no
-/// tags.
+/// A data item of CBOR (RFC 8949), the binary format in which nodes call each other's methods, and a parser with limits
+/// on size and depth. Only a subset is supported: definite lengths, text keys, 64-bit floats and no tags.
 package enum CBORValue: Sendable {
     case null
     case boolean(Bool)

@@ -1,4 +1,5 @@
-/// Writes RFC 8949 (CBOR) items: definite lengths, shortest heads.
+/// Serialises a ``CBORValue`` to the bytes of CBOR (RFC 8949), for calls between nodes. It always writes definite
+/// lengths, and the shortest form of each length and integer.
 struct CBORWriter {
     private(set) var output: [UInt8] = []
 

@@ -1,7 +1,7 @@
-/// The name of a distributed actor: its node in one incarnation, and its own name there.
+/// The address by which any node can call a distributed actor: the actor's node, and the actor's name on that node.
 ///
-/// Two incarnations of a node are different targets. A call to an actor of an ended incarnation fails as
-/// ``CallStatus/stale``.
+/// The address includes the node's incarnation, which is new after each restart, so a call never reaches a later run of
+/// the node by mistake. A call to an actor of an ended incarnation fails as ``CallStatus/stale``.
 package struct ClusterActorID: Hashable, Sendable, Codable, CustomStringConvertible {
     package let node: NodeID
     /// The actor's name on its node. `/` separates its parts.

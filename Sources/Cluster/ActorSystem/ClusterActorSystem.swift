@@ -1,7 +1,8 @@
 package import Distributed
 
 // The actor system behind all control calls between nodes. It lets the code call another node like a local actor, while
-// time limits, retries and restarts of nodes are handled here.
+// time limits, retries and restarts of nodes are handled here. An incarnation is one run of a node: a node that
+// restarts joins the cluster as a new incarnation.
 
 /// Why an actor of another node is gone.
 package enum ActorTermination: Sendable, Equatable {

@@ -1,4 +1,5 @@
-/// A node's description of itself when it joins. It does not change during that incarnation.
+/// What a node tells the cluster about itself when it joins: its addresses, its capacity and its software. The
+/// description does not change until the node joins again as a new incarnation.
 package struct NodeDescription: Hashable, Sendable, Codable {
     /// The address at which other nodes reach this node.
     package var cluster: Endpoint

@@ -2,12 +2,12 @@ internal import Synchronization
 
 /// The range of versions of the messages and control records that a build can exchange with other nodes.
 ///
-/// Nodes are upgraded one by one, so a build speaks its own version and that of the previous release. Two nodes use the
-/// highest version that both know, and the handshake refuses a peer with which there is none.
+/// Nodes are upgraded one by one, so a build speaks its own version and that of the previous Dataprism release. Two
+/// nodes use the highest version that both know, and the handshake refuses a peer with which there is none.
 ///
 /// Each constant names the version that introduced a feature. Those below ``current`` no longer describe a running
-/// node. They remain because control records carry them, and because an old control log must fold as it always did.
-/// docs/format-versions.md lists the versions of all formats.
+/// node. They remain because the records of the cluster's control log carry them, and because replaying an old control
+/// log must give the same state as it always did. docs/format-versions.md lists the versions of all formats.
 package struct WireVersions: Hashable, Sendable, Codable, CustomStringConvertible {
     package var lowest: Int
     package var highest: Int

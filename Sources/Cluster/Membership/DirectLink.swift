@@ -1,5 +1,9 @@
-/// What a node's own probes show of its direct link to one member. Other nodes may vouch for a member that this node
-/// cannot reach, but workers need the direct link.
+/// Tracks the quality of this node's own network link to one other node (a member of the cluster), from the pings that
+/// the failure detector sends anyway.
+///
+/// The failure detector counts a member as alive if any node can reach it. But nodes exchange rows directly, so one
+/// broken or slow link holds up the pipeline. This file finds the members whose link is broken or unusually slow, which
+/// the node then names in its ``SelfReport``.
 struct DirectLink: Sendable {
     /// How many probes in a row got no direct answer, and since when.
     private var misses: (count: Int, since: Instant)?

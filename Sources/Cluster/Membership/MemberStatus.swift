@@ -1,8 +1,10 @@
-/// What a node thinks of a member.
+/// What one node thinks of another node (a member of the cluster), in the gossip protocol that detects failures. This
+/// file also has the other values of that protocol: ``Claim``, ``Vitals`` and ``Member``.
 ///
-/// Claims about one incarnation have an order: alive(r) < suspect(r) < dead(r) < alive(r + 1) < …, where r counts the
-/// member's objections. `left` ends an incarnation. A node considers a member dead only after its own time-out, or if
-/// it is ``Member/isGone``. Other nodes can only make it suspect the member.
+/// Nodes pass on claims about each other, and a member that is wrongly suspected objects. Claims about one run of a
+/// member have an order: alive(r) < suspect(r) < dead(r) < alive(r + 1) < …, where r counts the member's objections.
+/// `left` ends the run. A node considers a member dead only after its own time-out, or if the member is
+/// ``Member/isGone``. Other nodes can only make it suspect the member.
 ///
 /// ```
 /// alive ──probe failed──► suspect ──time-out──► dead
@@ -18,7 +20,7 @@ package enum MemberStatus: UInt8, Sendable, Hashable, CaseIterable, Comparable {
     package static func < (first: MemberStatus, second: MemberStatus) -> Bool { first.rawValue < second.rawValue }
 }
 
-/// A claim about a member.
+/// A piece of gossip: one node's statement that a member is alive, suspect, dead or has left.
 package struct Claim: Hashable, Sendable {
     package var node: NodeID
     package var refutation: UInt32
@@ -35,10 +37,10 @@ package struct Claim: Hashable, Sendable {
     }
 }
 
-/// A node's own report about how it is doing. Each of its messages carries it. Operators see it, and only its
-/// ``report`` decides anything.
+/// A node's own report about how it is doing, which each of its membership messages carries. The figures are shown to
+/// administrators. Among them, only ``report`` influences decisions.
 package struct Vitals: Hashable, Sendable {
-    /// The control version that the node has read. A receiver that is behind it then reads the log.
+    /// How far the node has read the cluster's control log. A receiver that has read less then reads the log.
     package var controlVersion: Int64
     package var committedEpoch: Int64
     /// How many records its sources are behind.

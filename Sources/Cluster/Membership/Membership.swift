@@ -54,7 +54,8 @@ package struct Membership: Sendable {
         case send(MembershipMessage, to: NodeID)
         /// This node's opinion of a member has changed.
         case changed(NodeID, from: MemberStatus, to: MemberStatus)
-        /// A peer has folded a newer control version than any known one. Read the log.
+        /// A peer has read further in the control log than this node knew the log to go. The caller should read the
+        /// log.
         case behind(version: Int64)
         /// Another node suspected this one, and this node has objected.
         case refuted(UInt32)

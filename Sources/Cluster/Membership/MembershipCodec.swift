@@ -1,5 +1,8 @@
 internal import Binary
 
+// The wire format of the pings and gossip with which nodes detect each other's failures. Nodes of different software
+// versions run side by side during an upgrade, so the format can be extended without breaking older readers.
+
 /// Membership messages as bytes, version 1. Integers are big-endian, and a length byte comes before each name.
 ///
 /// ```

@@ -1,4 +1,6 @@
-/// A message of the membership protocol. All messages are one-way, and an answer is a message of its own.
+/// A message of the membership protocol (SWIM), with which nodes ping each other to detect failures. Each message also
+/// carries gossip: the sender's `vitals`, and `claims` that certain nodes are alive, suspect, dead or have left. All
+/// messages are one-way, and an answer is a message of its own.
 package struct MembershipMessage: Hashable, Sendable {
     package enum Kind: Hashable, Sendable {
         /// Asks the target whether it is there, in this incarnation.

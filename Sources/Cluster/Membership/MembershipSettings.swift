@@ -1,9 +1,11 @@
-/// The constants of the protocol. Times are in microseconds.
+/// The intervals, time-outs and limits of ``Membership``, the protocol with which nodes detect each other's failures. A
+/// node pings (probes) the others in turn, suspects a node that does not answer, and declares it dead after a time-out.
+/// These values trade quick detection against false alarms and traffic. Times are in microseconds.
 ///
-/// A node whose process has ended is dead at once (``Member/isGone``). With the defaults, one that just goes silent is
-/// dead after about 2 s.
+/// A node whose process has ended is dead at once (``Member/isGone``). With the defaults, a node that just goes silent
+/// is dead after about 2 s.
 package struct MembershipSettings: Sendable, Equatable {
-    /// The time between two probes in turn. Half of it would find silent nodes sooner, but double the idle traffic.
+    /// The time between two regular probes. Halving it would find silent nodes sooner, but double the idle traffic.
     package var probeInterval: Int64 = 500_000
     /// How long a direct probe may take before others help. This must be longer than the usual pauses of a busy
     /// machine.

@@ -1,7 +1,9 @@
 internal import Binary
 
-/// A node's report of what it cannot do, although it still answers probes. Each of its membership messages carries the
-/// report, and the coordinator uses the reports to find sick nodes. See docs/decisions/0139-sick-nodes.md.
+/// A node can answer pings and still be unable to work, for example because its disk hangs or it cannot reach the log.
+/// Such a node is *sick*. So each node reports what it cannot do, in each of its membership messages. The coordinator
+/// (the node that assigns the work) uses the reports to find sick nodes and give them no work. This file has the report
+/// and its encoding. See docs/decisions/0139-sick-nodes.md.
 package struct SelfReport: Hashable, Sendable {
     /// What every node must be able to do. The raw values are sent to other nodes.
     package struct Duties: OptionSet, Hashable, Sendable {

@@ -1,4 +1,7 @@
-/// Why a member is suspect, and until when. The time-out gets shorter when independent accusers confirm (Lifeguard).
+/// A node that misses a ping may only be slow, so the failure detector first *suspects* it, and declares it dead only
+/// if it does not object before a deadline. This type holds one such suspicion and computes its deadline. The more
+/// nodes independently accuse the suspect, the earlier the deadline is, as in the Lifeguard extension of the SWIM
+/// protocol.
 struct Suspicion: Sendable {
     let since: Instant
     private(set) var deadline: Instant

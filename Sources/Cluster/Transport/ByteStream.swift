@@ -85,7 +85,7 @@ package final class ByteStream: Sendable {
     /// Sends one frame, or returns why it cannot.
     ///
     /// - Parameter beyondLimit: accept the frame even if the queue is full. This is for output that must be sent as a
-    ///   whole at a barrier. The sender must limit it. ``pendingBytes`` shows how much is waiting.
+    ///   whole at a barrier. The sender must limit that output. ``pendingBytes`` shows how much is waiting.
     /// - Parameter isFollowed: whether another frame follows. If so, a small frame waits and shares that frame's write.
     package func send(_ payload: [UInt8], beyondLimit: Bool = false, isFollowed: Bool = false) -> SendResult {
         let (result, mustSchedule) = state.withLock { state -> (SendResult, Bool) in

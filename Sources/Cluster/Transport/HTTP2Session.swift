@@ -1,5 +1,9 @@
 internal import CNghttp2
 
+// Nodes talk to each other over HTTP/2. This file wraps the C library that speaks the protocol, so that `HTTP2Handler`,
+// which owns the socket, deals only with Swift values. A budget is a limit on how often a peer may send a kind of
+// frame, which protects the node from floods.
+
 /// One side of an HTTP/2 connection. It takes bytes, and gives events and bytes. It knows no socket, clock or thread.
 ///
 /// It wraps libnghttp2, which implements the protocol, and adds budgets that nghttp2 1.52 lacks. Rules:

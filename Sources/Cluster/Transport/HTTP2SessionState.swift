@@ -1,6 +1,10 @@
 internal import CNghttp2
 
-/// The state that the callbacks of one nghttp2 session use. It lives as long as its ``HTTP2Session``.
+/// The C callbacks of the HTTP/2 library nghttp2, and the state that they share. A C callback gets only a context
+/// pointer, so this state is an object of its own, which lives as long as its ``HTTP2Session``.
+///
+/// The callbacks turn received frames into ``HTTP2Event``s, and feed queued bodies to nghttp2. They also count resets,
+/// pings and similar frames against rate limits (budgets), and set ``fault`` if a peer floods the connection.
 final class HTTP2SessionState {
     private let headerBytesMax: Int
     /// The current time in nanoseconds. It is set before nghttp2 reads, so that callbacks need no clock.

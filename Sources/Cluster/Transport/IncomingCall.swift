@@ -1,6 +1,10 @@
 internal import Synchronization
 
-/// A complete call from a peer. It waits for a task, is running, or has ended.
+/// A remote call that another node has sent to this node, from the arrival of the whole request until its answer. It
+/// runs the call's handler, and cancels the handler if the caller gives up.
+///
+/// The call is an object apart from its connection, because a caller whose connection breaks sends the call again on a
+/// new one. That further *try* joins the running call and gets its answer, so the handler runs only once.
 final class IncomingCall: Sendable {
     typealias Answer = @Sendable (OutgoingCall.Outcome) -> Void
 

@@ -1,6 +1,8 @@
 internal import Synchronization
 
-/// One call from its caller's view. It ends exactly once, whoever ends it first.
+/// A remote call that this node makes to another node: the request, and the slot for its outcome. The answer, a
+/// time-out, a cancellation and a broken connection can race to end the call, from different threads. The first of them
+/// wins, so the caller is resumed exactly once.
 final class OutgoingCall: Sendable {
     typealias Outcome = Result<[UInt8], CallError>
 

@@ -1,7 +1,9 @@
 internal import NIOCore
 internal import Synchronization
 
-/// A connection to a peer, made by either side. It can be used from any thread. The work happens on its event loop.
+/// The handle through which the rest of a node uses one connection to another node: it makes calls, opens streams and
+/// closes the connection. Either side may have made the connection. The handle can be used from any thread, and passes
+/// the work to the ``HTTP2Handler`` on the connection's event loop.
 package final class PeerConnection: Sendable {
     private struct State {
         var peer: PeerIdentity?

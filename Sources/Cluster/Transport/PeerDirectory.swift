@@ -1,13 +1,14 @@
 internal import Logging
 internal import Synchronization
 
-/// Makes and keeps this node's connections to its peers, so that callers need only name a node.
+/// Makes and keeps this node's connections to its peers, so that callers need only name a node. It also delivers the
+/// failure detector's one-way messages, which are called datagrams here because they may get lost.
 ///
-/// The owner passes each change of the members to ``update(own:endpoints:)``, and keeps ``run()`` running. A connection
-/// is made when it is first needed. Each node and purpose has its own, and streams have separate ones.
+/// The owner passes each change of the cluster's members to ``update(own:endpoints:)``, and keeps ``run()`` running. A
+/// connection is made when it is first needed. Each node and purpose has its own, and streams have separate ones.
 ///
-/// A connection leads to one incarnation of a node. If the control log lists another incarnation at that address, or
-/// none, the connection is closed and its pending calls fail.
+/// A connection leads to one incarnation of a node, which is one run between joining and leaving. If the cluster lists
+/// another incarnation at that address, or none, the connection is closed and its pending calls fail.
 package actor PeerDirectory {
     private struct Key: Hashable {
         var node: NodeID
@@ -23,7 +24,7 @@ package actor PeerDirectory {
     private var connections: [Key: PeerConnection] = [:]
     /// Callers that wait for a connection that is being made.
     private var waiters: [Key: [Waiter]] = [:]
-    /// Incarnations that were reached, or that were reported as unreachable.
+    /// The incarnations that were reached, or that were logged as unreachable. Each gets at most one warning.
     private var judged: Set<NodeID> = []
     private nonisolated let datagrams: AsyncStream<Datagram>
     private nonisolated let outbox: AsyncStream<Datagram>.Continuation

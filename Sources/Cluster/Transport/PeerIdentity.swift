@@ -1,6 +1,8 @@
-/// A node's identity from the handshake, and the wire version that both sides use on the connection.
+/// Who is at the other end of a connection between nodes, as the handshake has established, and which version of the
+/// wire protocol both sides use on that connection.
 package struct PeerIdentity: Sendable, Hashable, CustomStringConvertible {
-    /// The peer's name and incarnation. The incarnation is ``noIncarnation`` while the node has no accepted `Join`.
+    /// The peer's name and incarnation (the number of its present run). The incarnation is ``noIncarnation`` until the
+    /// peer has joined the cluster.
     package var node: NodeID
     package var wireVersion: Int
 

@@ -2,7 +2,8 @@ internal import Glibc
 internal import NIOCore
 internal import NIOPosix
 
-/// Describes socket addresses and errors in words that people use.
+/// Turns SwiftNIO's socket addresses and errors into short texts for log lines and error messages, such as "connection
+/// refused". It also recognises a refused connection, which shows that a peer's process has ended.
 enum SocketFailure {
     /// `host:port`, as in the flags.
     static func text(_ address: SocketAddress) -> String {

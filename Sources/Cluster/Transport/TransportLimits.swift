@@ -1,4 +1,6 @@
-/// The limits of a node's cluster port. Each has a default, a test, and a counter or a log line for when it is reached.
+/// The time-outs, sizes and rates that bound the HTTP/2 connections between nodes, so that a slow, faulty or hostile
+/// peer cannot use up a node's memory or time. A stranger is a peer that has not authenticated yet. Each limit has a
+/// default, a test, and a counter or a log line for when it is reached.
 package struct TransportLimits: Sendable, Equatable {
     /// How long a connection may take to authenticate. This covers TLS, preface and handshake together.
     package var handshakeTimeout: Duration = .seconds(5)
@@ -61,8 +63,8 @@ package struct TransportLimits: Sendable, Equatable {
 
     /// How many streams the peer may reset, including resets that it provokes.
     package var resets = RateLimit(burst: 200, perSecond: 33)
-    /// How many streams the peer may reset on a data connection, where the end of a generation resets every stream at
-    /// once.
+    /// How many streams the peer may reset on a data connection, where every stream is reset at once when the cluster
+    /// assigns its work anew.
     package var dataResets = RateLimit(burst: 4 * 2 * 64 * 64, perSecond: 64 * 64)
     package var settings = RateLimit(burst: 10, perSecond: 10)
     package var pings = RateLimit(burst: 20, perSecond: 10)

@@ -2,7 +2,10 @@ internal import Logging
 internal import NIOCore
 internal import Synchronization
 
-/// What all connections of one transport share.
+/// The state that all connections of one ``ClusterTransport`` share, although they run on different event loops: the
+/// node's identity, the routes, the limits and the queue of incoming calls. It also keeps the list of open connections,
+/// turns away new ones beyond the limits, and counts and logs refusals. A stranger is an accepted connection that has
+/// not finished its handshake.
 final class TransportShared: Sendable {
     private struct State {
         var local: HandshakeLocal

@@ -17,7 +17,8 @@ final class Tail {
     /// Whether the first rows are shown, and whether the node has been away since the last answer.
     private var (hasBegun, isAway): (Bool, Bool) = (false, false)
 
-    /// The epoch of the first rows, and where the subscription resumes.
+    /// `epoch` is the pipeline's step at which the first rows were read, so only later changes are printed. `token`
+    /// says where the subscription resumes.
     private var (epoch, token): (Int64, String) = (0, "")
     /// The last offset that was seen in each partition. The partitions that are missing here have nothing new up to the
     /// time `since`.
@@ -142,8 +143,8 @@ final class Tail {
 
     // MARK: Asking again
 
-    /// Prints the records that are new, and returns whether more may be waiting. The node skips records only by plain
-    /// bounds, so each bound gets its own query.
+    /// Prints the records that are new, and returns whether more may be waiting. The node can skip old records only for
+    /// a simple range condition, so each range gets its own query.
     private func showNewRecords() async throws -> Bool {
         let newer: String = since.map { " AND _append_time > \(SQLText.literal($0))" } ?? ""
         var (bounds, next): ([String], Int) = ([], 0)

@@ -1,8 +1,9 @@
 internal import Foundation
 internal import SQL
 
-/// Shows the progress of new materialized views while the statements that create them wait. Over HTTP, a node reports
-/// that progress in its answer to a query of the view.
+/// `CREATE MATERIALIZED VIEW` returns only when the view is filled, which can take long. So that the user of `dataprism
+/// sql` sees progress meanwhile, this type queries each new view every two seconds. The node refuses such a query with
+/// a message that says how far the view is, and that message is printed as a notice.
 struct BuildNotices: Sendable {
     private let node: NodeClient
     /// The names of the new views, quoted for SQL.

@@ -32,6 +32,7 @@ package enum Display {
         return (number < 0 ? "-" : "") + String(digits)
     }
 
+    /// Returns the line that tells a user about a view's failed rows, or nil if no row has failed.
     package static func failure(of view: String, rows: Int) -> String? {
         guard rows > 0 else { return nil }
         return

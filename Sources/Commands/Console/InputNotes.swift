@@ -1,8 +1,9 @@
 internal import Actors
 internal import Coordination
 
-/// The notes that `dataprism status` and a running node print about a table's records. They name what may surprise the
-/// sender, such as fields that match no column.
+/// Records can be accepted and still not arrive as their sender meant: a misspelled field, for example, matches no
+/// column and is ignored. This type words such findings, and the notes of connectors, as the lines that `dataprism
+/// status` and a running node print about a table.
 package struct InputNotes: Sendable {
     package let table: String
     package let lines: [String]

@@ -17,7 +17,7 @@ package final class SQLClient {
     /// node as a whole.
     package var customStatements: [any CustomStatement.Type] = []
     let output: AnswerOutput
-    /// The position of this client's writes in the log. Later answers cover it.
+    /// The position of this client's writes in the log. Each request asks for an answer that includes these writes.
     private var written = Frontier()
     /// The SET statements that are in effect, by the setting's name. Each request is a new session, so it begins with
     /// them.

@@ -36,8 +36,8 @@ package struct Screen: Sendable {
         return clipped
     }
 
-    /// A picture of these parts. More important parts (smaller numbers) get their room first. At least one row stays
-    /// free at the bottom, so that nothing scrolls.
+    /// Returns the lines of these parts that fit on the screen. More important parts (smaller numbers) get their room
+    /// first. At least one row stays free at the bottom, so that nothing scrolls.
     package func fit(_ parts: [(importance: Int, lines: [String])]) -> [String] {
         var left = rows - 1
         var counts = [Int](repeating: 0, count: parts.count)

@@ -1,7 +1,8 @@
 internal import Foundation
 
-/// Reads SQL just far enough for a console: it knows where quotes and comments begin and end, and so when a statement
-/// is complete.
+/// Collects the lines that a user types into the SQL console, until they form a complete statement. A semicolon inside
+/// quotes or a comment does not end a statement, so this type tracks where those begin and end. It also splits off
+/// backslash commands such as `\watch`.
 struct StatementText {
     private enum LexerState: Equatable {
         case plain, lineComment

@@ -29,7 +29,7 @@ package struct Project: Sendable {
     private var environments: [String: Environment] = [:]
     private var ignored: [String] = []
     package private(set) var hasAllGrants: Bool = false
-    /// The ids of the harmful effects that the project accepts for its releases.
+    /// The ids of the harmful effects, such as dropping a column, that the project accepts when its SQL is deployed.
     package private(set) var accepted: [String] = []
 
     package func path(_ inner: String) -> String {
@@ -155,8 +155,8 @@ package struct Project: Sendable {
 
     package var pluginFolder: String? { Self.isFolder(path("plugins")) ? path("plugins") : nil }
 
-    /// Finds the project's files. A folder that cannot be read is an error, because a release would drop the relations
-    /// that are defined in it.
+    /// Finds the project's files. A folder that cannot be read is an error, because deploying the project without it
+    /// would drop the relations that are defined in it.
     package func files() throws(ConfigurationFailure) -> Files {
         var (all, open, seen): ([String], [String], Set<String>) = ([], [""], [])
         while let inner: String = open.popLast() {

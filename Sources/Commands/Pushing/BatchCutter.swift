@@ -8,7 +8,8 @@ package import Reading
 package struct BatchCutter {
     package struct Batch {
         var body: [UInt8] = []
-        /// The line on which each record begins.
+        /// The line on which each record begins, in the body and in the input. The node names a refused record by its
+        /// line in the body, and the user needs the line in the input.
         package var lines: [(ofBody: Int, ofInput: Int)] = []
     }
 

@@ -3,7 +3,9 @@ internal import Coordination
 internal import Foundation
 internal import Log
 
-/// `dataprism admin`: manages a cluster through any of its nodes.
+/// `dataprism admin`: manages a cluster through the HTTP admin API of any of its nodes. This file has the subcommands
+/// that list, drain and remove nodes, choose the coordinator, show the history of decisions, cancel queries and trim
+/// topics. It also has ``AdminClient``, which sends the requests of all `admin` subcommands.
 struct AdminCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "admin", abstract: "Manages a cluster through any of its nodes.",

@@ -1,8 +1,9 @@
 internal import ArgumentParser
 internal import SQL
 
-// The commands that correct past results: `dataprism replay` computes a view again, `backfill` lets late records count,
-// and `dead-letters` handles the records that were refused. Each sends one SQL statement to a node.
+// The commands that correct past results: `dataprism replay` computes a view again, `backfill` adds the records that
+// came too late to be counted, and `dead-letters` lists, retries, corrects or dismisses the records that were refused.
+// Each sends one SQL statement to a node.
 
 /// The arguments that these commands share: a relation and a condition.
 struct CorrectionTarget: ParsableArguments {

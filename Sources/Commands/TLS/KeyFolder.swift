@@ -2,11 +2,12 @@ internal import Binary
 internal import Coordination
 internal import Foundation
 
-/// The folder in which `dataprism init` keeps certificates, keys and secrets. The command creates the files that are
-/// missing there, and replaces nothing but certificates and copies.
+/// The folder in which `dataprism init` keeps the certificates, keys and secrets of a cluster, with a subfolder for
+/// each host that holds all that its node needs. The command can run again, to renew certificates or to add a host. So
+/// it creates the files that are missing, and replaces only certificates and the hosts' copies of shared files.
 ///
-/// The certificates between nodes have their own authority. Nodes accept each other by any certificate from that
-/// authority, so no client may have one.
+/// There are two certificate authorities: one for connections with clients, and one for connections between nodes.
+/// Nodes accept each other by any certificate from the second authority, so no client may have such a certificate.
 struct KeyFolder {
     struct Settings {
         var values: [(key: String, value: String)]

@@ -7,8 +7,8 @@ internal import NIOCore
 internal import NIOHTTP1
 internal import Synchronization
 
-/// The HTTP client of the API connector and of functions that call a service. It logs in, keeps to its share of the
-/// rate limit, follows redirects, and waits when the API tells it to. Use an instance from one task only.
+/// The HTTP client with which sources poll a web API, and SQL functions call a service. It logs in, keeps to its share
+/// of the rate limit, follows redirects, and waits when the API tells it to. Use an instance from one task only.
 final class APIClient {
     struct Answer: Sendable {
         let url: URL
@@ -41,7 +41,8 @@ final class APIClient {
     /// The address without its query, which may hold a token.
     static func shown(_ url: URL) -> String { String(url.absoluteString.prefix { $0 != "?" }) }
 
-    /// The beginning of a refusal, which may repeat the token that it refuses.
+    /// Returns the beginning of an error's body for a message. Secrets are masked, because an API may repeat the token
+    /// that it refuses.
     static func shown(_ body: [UInt8], without secrets: HTTPHeaders) -> String {
         var text: String = String(decoding: body.prefix(16 << 10), as: UTF8.self)
         for header in secrets {

@@ -4,17 +4,21 @@ internal import Foundation
 internal import NIOHTTP1
 internal import Reading
 
-/// Interprets an API source's options for paging: it builds the address of each page, and finds the JSON records and
-/// errors in an answer. It does no I/O, so polling and the test of a connection share it.
+/// A web API returns a long list in pages, and APIs differ in how they name the next page: by a link, a cursor, a page
+/// number or an offset. This type interprets the options with which the user describes that for an API source. It
+/// builds the address of each page, and finds the JSON records and errors in an answer. It does no I/O, so polling and
+/// the test of a connection share it.
 struct APIPages: Sendable {
     let options: OptionValues
 
     var paging: String { options.text("paging") ?? "" }
-    /// The values of the option `parameters`. Each value is a split. A source that names none has one empty value.
+    /// The values of the option `parameters`, each of which fills `{parameter}` in the URL and is polled separately. A
+    /// source that names none has one empty value.
     var parameters: [String] { options.text("parameters").map(BusSource.list) ?? [""] }
 
     private var pageParameter: String { options.text("page_parameter") ?? paging }
 
+    /// Returns the source's URL for this parameter, before any paging.
     func home(_ parameter: String) throws(ConnectorError) -> URL {
         let own: String = (options.text("url") ?? "").replacing("{parameter}", with: PercentEncoding.encode(parameter))
         let text: String = (options.text("base_url") ?? "") + own

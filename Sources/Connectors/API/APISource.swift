@@ -8,7 +8,9 @@ internal import NIOCore
 internal import NIOHTTP1
 internal import Reading
 
-/// The source that reads an HTTP API. Each value of the option `parameters` is a split.
+/// Fills a table from an HTTP API. The source's URL may contain `{parameter}`, for example to ask once for each shop.
+/// Each value of the option `parameters` is then read independently, as a *split*, and the splits are divided among the
+/// source's tasks, which can run on different nodes.
 ///
 /// A task polls its splits one after the other, each with a ``PolledSplit``. With `mode = 'events'`, it instead listens
 /// to the server-sent events of all its splits at the same time.
@@ -36,7 +38,7 @@ struct APISource: SplitSource {
             var failure: ConnectorError?
             for split in splits where split.due <= WallClock.microseconds {
                 task.report(SourceLag(microseconds: max(0, WallClock.microseconds - split.due)))
-                // The other splits get their turn first.
+                // A failure is thrown only after the other splits have had their turn.
                 do throws(ConnectorError) { try await split.poll(client, task) } catch { failure = failure ?? error }
             }
             if let failure { throw failure }

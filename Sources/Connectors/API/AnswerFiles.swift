@@ -71,7 +71,7 @@ struct AnswerFiles {
         guard all.bytes.count < 1 << 30 else {
             throw ConnectorError("\(APIClient.shown(answer.url)) has more than 1 GiB of records: ask for smaller pages")
         }
-        // A page that tells of an error must not count as a state without rows.
+        // An error page must not be taken for a valid answer without records, which could delete all rows of the table.
         let isMarkup: Bool =
             !mark.isEmpty && answer.headers.first(name: "Content-Type")?.hasPrefix("text/html") == true
             && answer.body.first == UInt8(ascii: "<")

@@ -3,8 +3,12 @@ internal import Dataflow
 internal import Reading
 internal import Synchronization
 
-/// Calls a service that speaks OpenAI's API for a recorded function. It asks for embeddings if the function returns a
-/// vector, and otherwise asks a chat model.
+/// Lets a SQL function ask an AI model, through a service that speaks OpenAI's API. Such a function is a *recorded
+/// function*: Dataprism stores its answers, so that computing a view again gives the same rows.
+///
+/// The client asks for embeddings if the function returns a vector, and otherwise asks a chat model. It converts the
+/// answer to the function's SQL type, and classifies each failure: `lasting` if the arguments are at fault, `passing`
+/// if another try may help, and `outage` if the service or its configuration is at fault.
 final class OpenAIFunctionClient: FunctionClient {
     private let parameters: [String]
     private let result: ColumnSchema
@@ -16,7 +20,7 @@ final class OpenAIFunctionClient: FunctionClient {
     private static let normalEnds: Set<String> = [
         "", "stop", "stop_sequence", "eos", "eos_token", "end_turn", "complete",
     ]
-    /// Parts of the errors that blame an argument, and of those that blame the set-up.
+    /// Phrases in error messages. `argumentFaults` blame an argument, and `setUpFaults` blame the configuration.
     private static let argumentFaults: [String] = [
         "context_length", "context length", "context_size", "above_max_length", "too long", "too large",
         "content_filter",
@@ -80,7 +84,7 @@ final class OpenAIFunctionClient: FunctionClient {
     /// The member of a request that describes the result.
     private var shape: (name: String, value: String)? {
         guard !embeds else { return dimensions.map { ("dimensions", "\($0)") } }
-        // A schema must be that of an object.
+        // The API accepts only the schema of an object, so the result is wrapped in one.
         let wrapped: String? = Self.schema(of: result.type).map {
             #"{"type":"object","properties":{"result":\#($0)},"required":["result"],"additionalProperties":false}"#
         }

@@ -7,8 +7,13 @@ internal import Log
 internal import NIOHTTP1
 internal import Reading
 
-/// Polls an API for one value of the option `parameters`, and appends the new records to the log. A *round* reads all
-/// pages, each in an append of its own.
+/// Polls a web API for a source, and appends only the new or changed records to the log, although each poll also
+/// returns records that came before. One instance handles one *split*, which is one value of the option `parameters` in
+/// the source's URL. A *round* is one poll: it reads all pages, each in an append of its own.
+///
+/// With the option `cursor_field`, a round asks only for the records from the *cursor* on, which is the highest time or
+/// id so far, less an *overlap* for records that appear late. With `mode = 'state'`, a round reads the whole list, and
+/// deletes the rows that the API no longer has.
 ///
 /// The split stores a hash of each record that the next round may bring again, so a round can be repeated at any time
 /// without duplicates. The cursor moves only when a round is complete, because pages need not be in order. A round with
@@ -32,7 +37,7 @@ final class PolledSplit {
         /// The page at which a round with a cursor goes on, and when that round began.
         var next: URL?
         var began: Int64?
-        /// The tag and the address of the last round's page, if that round had only one page.
+        /// The ETag and the address of the last round's page, if that round had only one page.
         var tag: [String]?
         /// When the last complete round began.
         var polled: Int64?
@@ -85,7 +90,8 @@ final class PolledSplit {
         } catch {
             throw ConnectorError("the source's position cannot be read: reset the source", isFinal: true)
         }
-        // Earlier releases went back only as far as the option said, and have forgotten all records before that.
+        // Earlier versions of Dataprism went back only as far as the option `overlap` said, and have forgotten all
+        // records before that.
         if place.forgotten == nil { place.forgotten = place.cursor.map { max($0, -(1 << 61)) - (givenOverlap ?? 0) } }
     }
 
@@ -121,8 +127,8 @@ final class PolledSplit {
         }
     }
 
-    /// A number without `cursor_unit` counts as a time if some unit puts it between 2001 and 2100. For an id of such a
-    /// size, that only makes the overlap larger.
+    /// Returns the default overlap, in steps of the cursor. A number without `cursor_unit` counts as a time if some
+    /// unit puts it between 2001 and 2100. For an id of such a size, that only makes the overlap larger.
     private func standardOverlap(at cursor: Int64) -> Int64 {
         if place.isTime == true || table.schema.options["cursor_unit"] != nil {
             return Self.standardOverlap * 1_000_000 / unit
@@ -165,8 +171,8 @@ final class PolledSplit {
         do throws(ConnectorError) {
             try await round(client, task)
         } catch {
-            // After a 4xx, the page's address may have expired. Other failures go on at the same page. What was not
-            // appended is forgotten with this object.
+            // After a 4xx, the page's address may have expired, so the next round begins at the first page. After other
+            // failures it continues at the same page. Records that were not appended are forgotten with this object.
             guard (400...499).contains(error.status ?? 0),
                 let bytes: [UInt8] = try await task.positions()["split " + parameter]
             else {
@@ -187,6 +193,7 @@ final class PolledSplit {
         try await task.append(batch)
     }
 
+    /// Reads the pages of one round. Each page's new records are appended together with the split's position.
     private func round(_ client: APIClient, _ task: SourceTask) async throws(ConnectorError) {
         let (home, hasCursor): (URL, Bool) = (try pages.home(parameter), options.text("cursor_field") != nil)
         let (origin, partition): (Origin, Int) = (Origin(name: parameter), number % table.partitionCount)
@@ -247,14 +254,15 @@ final class PolledSplit {
                 task.note(text)
                 if place.cursor != nil { batch.refuse(because: text, in: table) }
             }
-            // Only the cursor leads past a full answer, even if the API's clock is ahead.
+            // Without paging, only a higher cursor gets past a full answer. So the cursor must move, even if the API's
+            // clock is ahead of this node's.
             if isByCursor, isFull, !isNewestFirst,
                 let last: Int64 = orders.filter({ !isAhead($0, by: Self.day) }).max(),
                 isAhead(orders[orders.count / 2])
             {
                 place.nextCursor = last
             }
-            // The overlap alone may fill an answer. New records are then behind its highest value.
+            // The overlap alone may fill an answer. New records then come after the answer's highest value.
             let reached: Int64? = orders.filter { !isAhead($0, by: Self.day) }.max().flatMap {
                 isByCursor && !isNewestFirst && $0 > start ?? .min ? $0 : nil
             }
@@ -294,7 +302,7 @@ final class PolledSplit {
         }
     }
 
-    /// Whether an API without paging may have more records behind those of an answer.
+    /// Whether an API without paging may have more records after those of an answer.
     private func mayBeCut(_ answer: APIClient.Answer, count: Int, isNew: Bool) -> Bool {
         largestAnswer = max(largestAnswer, count)
         if let hasMore: Bool = pages.hasMore(answer) { return hasMore }
@@ -370,9 +378,9 @@ final class PolledSplit {
         return Self.number(text).map { ($0, false) } ?? Self.time(text).map { ($0, true) }
     }
 
-    /// Without a key and an `id_field`, a record is known only by its content, so one that has changed within the
-    /// overlap would become a second row. Returns the values behind the cursor that just one known record has, and just
-    /// one of this page. These two are the same record.
+    /// Without a key and an `id_field`, a record is known only by its content, so a record that has changed within the
+    /// overlap would become a second row. Returns the values below the cursor that exactly one known record and exactly
+    /// one record of this page have. Those two are taken for the same record.
     private func repeatedValues(among values: [Int64]) -> Set<Int64> {
         guard options.text("id_field") == nil, table.schema.primaryKey.isEmpty, let cursor: Int64 = place.cursor else {
             return []
@@ -402,7 +410,7 @@ final class PolledSplit {
         }
         guard value >= floor ?? .min else { return }
         place.isTime = isTime
-        // A time in the future must not take the cursor along.
+        // A time in the future must not advance the cursor.
         if !isAhead(value) { place.highest = max(place.highest ?? .min, value) }
         add(whole, record, order: value, &present, &batch)
     }
@@ -428,7 +436,7 @@ final class PolledSplit {
         }
     }
 
-    /// A fraction does not count: the next round asks for the whole second again.
+    /// Parses a number and rounds it down. The next round then asks for the whole second again.
     private static func number(_ text: String) -> Int64? {
         Int64(text) ?? Double(text).flatMap { Int64(exactly: $0.rounded(.down)) }
     }

@@ -7,7 +7,8 @@ internal import Reading
 internal import Synchronization
 
 // The HTTP side of recorded functions, which are SQL functions that call an outside service and whose answers are kept.
-// The API connector chooses a function's client here, and `ServiceClient` sends the requests for both kinds of client.
+// The API connector chooses a function's client here: `OpenAIFunctionClient` if the function names a model, and
+// otherwise `ServiceFunctionClient`. `ServiceClient` logs in and sends the requests for both.
 
 extension APIConnector: ServiceConnector {
     func functionClient(parameters: [String], result: ColumnSchema, _ options: OptionValues) -> any FunctionClient {
@@ -118,6 +119,7 @@ final class ServiceClient: Sendable {
         }
     }
 
+    /// Converts a JSON value of an answer to the function's result type.
     static func value(_ written: UnsafeRawBufferPointer, as type: DataType) throws(RowError) -> Datum {
         let json: UnsafeRawBufferPointer = .init(rebasing: written.prefix((written.lastIndex { $0 > 0x20 } ?? -1) + 1))
         guard !json.isEmpty, let text: String = FieldPath.text(of: json) else { return .null }

@@ -80,7 +80,8 @@ struct ServiceFunctionClient: FunctionClient {
 
     private func ordered(_ answers: [UnsafeRawBufferPointer]) -> [UnsafeRawBufferPointer] {
         let given: String? = options.text("position")
-        // Elsewhere, an `index` may mean anything.
+        // Answers are reordered only for embeddings or with the option `position`. In other answers, a field `index`
+        // may mean anything.
         guard given != nil || options.text("result")?.hasSuffix("embedding") == true else { return answers }
         return OpenAIFunctionClient.ordered(answers, by: given)
     }

@@ -4,7 +4,8 @@ internal import Dataflow
 internal import Foundation
 
 /// Opens the S3 bucket that a source or sink names. It splits the option `path` into a folder and a pattern, and
-/// decides which key may be used: the statement's, or the node's own where that is lent.
+/// decides which credentials are used: the access key in the user's SQL, or the node's own AWS identity. The node's
+/// identity is used only for the addresses for which it was *lent* to users' statements (see ``AmbientIdentity``).
 struct BucketAccess: Sendable {
     /// `s3://BUCKET/` and the folders before the first pattern.
     let address: String
@@ -75,7 +76,8 @@ struct BucketAccess: Sendable {
     }
 }
 
-/// A file without a name, for an object on its way. It is gone when this is released, or the process ends.
+/// A temporary file without a name, which holds an object while it is downloaded or uploaded. The file is gone when
+/// this instance is deallocated, or the process ends.
 final class ScratchFile: Sendable {
     let descriptor: Int32
 

@@ -42,7 +42,7 @@ struct BucketConnector: ConnectorKind {
             check: BucketAccess.check),
         connection: BucketAccess.options)
 
-    /// In a table with a key the last object wins, so one task reads them in order.
+    /// In a table with a key the last object wins, so a single task must read all objects in order.
     func spreadsTasks(of table: TableSchema) -> Bool { table.primaryKey.isEmpty }
 
     func source(for tables: [FedTable]) throws(OptionError) -> any SplitSource {

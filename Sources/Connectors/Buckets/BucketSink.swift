@@ -3,11 +3,12 @@ internal import Dataflow
 internal import Log
 internal import Reading
 
-/// The sink that writes changes to an S3 bucket, exactly once. Each batch gives one object for each period of time,
-/// such as a day, that its rows fall into.
+/// The sink that writes the changes of a table or view to an S3 bucket, exactly once. Each batch of changes gives one
+/// object for each period of time, such as a day, that its rows fall into.
 ///
-/// The log records the batch first, with a note that decides all names. A batch that is written again gives the same
-/// objects with the same bytes, and a bucket shows an object whole or not at all. So each row is there once.
+/// After a crash, the last batch may be written a second time. So before a batch is written, Dataprism's log records it
+/// with a note (see ``prepare(_:)``) from which the names of its objects follow. The second attempt then overwrites the
+/// same objects with the same bytes, and a bucket shows an object whole or not at all. So each row is there once.
 struct BucketSink: SinkTarget {
     enum Period: String, CaseIterable, Sendable { case none, month, day, hour }
 
