@@ -4,7 +4,13 @@ internal import Dataflow
 internal import Log
 internal import Logging
 
-/// Carries out the effects of the ``EpochDriver``, and turns their results into the driver's next events.
+/// Does the I/O that moves the pipeline from one epoch (one numbered step over a batch of input) to the next. This code
+/// runs on the driver, the one node that begins and commits epochs.
+///
+/// ``EpochDriver`` is a state machine without I/O. It asks for effects, such as "poll for input" or "send this command
+/// to the workers". The loop in ``Generations`` hands each effect to this file, which carries it out and returns the
+/// result as the state machine's next event. The file also updates the rates after each commit, and derives the state
+/// machine's settings from the node's configuration.
 ///
 /// The longer effects have files of their own: `Generations+Commands.swift` sends commands to the workers,
 /// `Generations+Epochs.swift` reads and writes the topic of epochs, and `Generations+Suspending.swift` suspends views.
@@ -131,8 +137,9 @@ extension Generations {
         sinks.committed()
     }
 
-    /// While a sink is under a policy that reads the clock, an epoch with a new tick gets one more tick. The policy
-    /// then judges the epoch's rows by a time at which all of them had been written.
+    /// A tick is a record of the wall-clock time in the log. While a sink is under a row policy that reads the clock,
+    /// an epoch with a new tick gets one more tick. The policy then judges the epoch's rows by a time at which all of
+    /// them had been written.
     private func withLastTick(_ frontier: Frontier) async -> Frontier {
         let before: Int64 = current.progress.committed.frontier[SystemTopic.clock]
         let state: ControlState = control.state

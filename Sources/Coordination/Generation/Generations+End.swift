@@ -74,7 +74,8 @@ extension Generations {
         }
     }
 
-    /// Explains who stopped a single node, if it did not stop by itself.
+    /// When a node without a cluster has been locked out of its log, returns an error that says which process has taken
+    /// the log over. Returns other errors unchanged.
     func explainTakeover(_ error: CoordinationError) async -> CoordinationError {
         guard error.code == .stopped, !Task.isCancelled else { return error }
         await control.readUpdates()

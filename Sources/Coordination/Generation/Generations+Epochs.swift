@@ -3,8 +3,12 @@ internal import Cluster
 internal import Dataflow
 internal import Log
 
-// Takes over the topic of epochs when a generation begins on the driver, and appends each new epoch to that topic. The
-// topic says how far each epoch has read, so a recovery can reach exactly the state that clients have seen.
+// After a crash, the pipeline must return to exactly the state that clients have seen. So the log has an internal topic
+// with one record for each epoch (one numbered step of the pipeline), which says how far that epoch has read.
+//
+// Only the driver, the node that begins and commits epochs, writes this topic. When a generation (a new assignment of
+// work to the nodes) begins, `open` takes the topic over and finds the epoch and snapshot to continue from. After that,
+// `append` records each new epoch.
 
 extension Generations {
     /// Opens the streams of rows between the nodes, becomes the only writer of the epochs' topic, and finds the epoch

@@ -4,8 +4,9 @@ internal import Dataflow
 internal import Log
 internal import Logging
 
-// Suspends views that cannot run, so that the other views keep running. The decision is recorded in the control log, so
-// it holds on all nodes and after a restart.
+// One view that cannot run, for example because it crashes its node again and again, must not stop the whole pipeline.
+// This file suspends such a view, which means that the view is no longer computed. The decision is recorded in the
+// control log (the ordered record of cluster-wide decisions), so it holds on all nodes and after a restart.
 
 extension Generations {
     /// Appends the record to the control log. Retries until the append succeeds, the record is no longer needed, or the

@@ -49,7 +49,7 @@ internal import Synchronization
     /// view that is now suspended.
     var mayBeginAgain = false
     private var kept: PausedState?
-    /// The driver's value for ``CommitNotice/copied``.
+    /// The value that the driver sends as ``CommitNotice/copied`` with its next commit notice.
     var copied: [Int64] = []
     /// The checkpoint that each backfill restores before its first step.
     var checkpoints: [DataflowID: SnapshotSource] = [:]
@@ -194,6 +194,7 @@ internal import Synchronization
             leads: membership.gate?.driver == own, exchange: exchange)
     }
 
+    /// Runs this node's part of one generation, with all its background tasks, until the generation ends or breaks.
     private func run(_ part: Part) async throws(CoordinationError) {
         begin(part)
         let failure = await withTaskGroup(of: Outcome.self) { group -> CoordinationError? in
@@ -328,6 +329,7 @@ internal import Synchronization
         return .broken(CoordinationError(.superseded, "the missing plug-ins are available now"))
     }
 
+    /// Waits until the cluster has replaced this generation, or until this node cannot go on with it.
     private func untilOver(_ part: Part) async -> Outcome {
         guard context.cluster != nil else { return .background }
         while !Task.isCancelled {

@@ -4,8 +4,11 @@ internal import Dataflow
 internal import Log
 internal import Logging
 
-/// A job on the driver that deletes the internal topics of dropped sinks and virtual topics, and makes the log forget
-/// the writers of dropped sinks and former nodes. It cleans up once for each version of the catalog.
+/// Sinks and external tables keep their bookkeeping in internal topics of the log, and the log remembers each writer.
+/// Nothing needs these once the sink or table is dropped, or once the writer's node has left.
+///
+/// This background job deletes such topics and makes the log forget such writers. It runs on the driver (the node that
+/// commits the pipeline's steps), once after each change of the catalog.
 @NodeActor struct OrphanedTopics: Job {
     let context: NodeContext
     let control: ControlLog

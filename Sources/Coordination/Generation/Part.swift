@@ -3,6 +3,10 @@ internal import Cluster
 internal import Dataflow
 internal import Log
 
+// Two values that a node holds for a generation, which is one numbered assignment of work to the cluster's nodes.
+// `Part` is the machinery with which this node computes. `Serving` is the last committed epoch (numbered step of the
+// pipeline), from which this node answers queries.
+
 /// A node's share of one generation: its workers, their connections to other nodes, and whether the node drives the
 /// epochs. ``Generations`` creates a new part for each generation.
 struct Part: Sendable {
@@ -28,13 +32,15 @@ struct Serving: Sendable {
     var group: WorkerGroup
     var epoch: Epoch
     var frontier: Frontier
-    /// The last tick below the frontier, in microseconds since 1970; nil before the first.
+    /// The pipeline's clock at this epoch, in microseconds since 1970: the last time record ("tick") that the epoch has
+    /// read. It is nil before the first tick.
     var clock: Int64?
     /// The epoch from which each relation's rows are correct.
     var activeSince: [RelationID: Epoch]
     /// For views that are no longer kept up to date, the last epoch with correct rows.
     var stale: [RelationID: CommitNotice.Stale]
-    /// The control version that the driver knew, and the changes up to it whose names have not switched yet.
+    /// The version of the control log that the driver knew. `switching` lists the catalog changes up to that version
+    /// whose relations are still being built, so that their names do not refer to the new relations yet.
     var controlVersion: Int64
     var switching: Set<Int64>
     var holds: [ViewHold]

@@ -4,9 +4,12 @@ internal import Log
 internal import Logging
 internal import Reading
 
-/// Runs the side work of sources that copy tables (``AuxiliaryTaskSource``). This node either helps a task on another
-/// node, or watches how much log a server keeps for a task of its own that is not reading. ``SourceTasks`` says which
-/// jobs are wanted.
+/// Runs two kinds of background job for sources that copy tables from a database (``AuxiliaryTaskSource``).
+///
+/// If the source's reading task runs on another node, this node helps with the copy. If the task belongs to this node
+/// but is not reading, the database keeps its change log for the task and may fill its disk, so this node watches how
+/// many bytes are kept, for a warning in the status. ``SourceTasks`` says which jobs are wanted, and this type starts,
+/// retries and stops them.
 @NodeActor final class AuxiliaryTasks {
     struct Job: Equatable, Sendable {
         let group: SourceGroup

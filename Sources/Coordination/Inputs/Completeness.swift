@@ -2,8 +2,12 @@ internal import Actors
 internal import Dataflow
 internal import Log
 
-/// Tells which tables are incomplete at an epoch, because their sources are loading, copying or stopped. Every query
-/// asks, so the answer is cached, and the usual case of no incomplete table needs no search.
+/// A query's answer may lack rows because a source is still loading, is copying a table, or has stopped, and the client
+/// must be told so. This type says which tables are incomplete in that sense at an epoch (one committed step of the
+/// pipeline). It goes by each source's phase, such as loading, live or stopped.
+///
+/// ``SourceTasks`` asks for every query, so the answer is cached, and the usual case of no incomplete table needs no
+/// search.
 struct Completeness {
     /// The phases that this node's tasks have reported but that are not in the control log, by topic.
     var unwritten: [String: SourcePhase] = [:]

@@ -1,7 +1,11 @@
 package import Dataflow
 package import Log
 
-/// The positions of other systems up to which an epoch has all changes of some relations.
+/// Tells a client how up to date an answer is, in the terms of the systems that the data comes from: for example, "this
+/// answer has all changes of the connection `shop` up to the PostgreSQL LSN 0/16B3748".
+///
+/// There is one entry for each source under the queried relations. The client can pass the positions to a later query's
+/// `wait_for` option, to get an answer that is at least as new.
 package struct CoveredPositions: Hashable, Sendable {
     package struct Entry: Hashable, Sendable {
         /// The connection's name, or the source's if it has no connection.

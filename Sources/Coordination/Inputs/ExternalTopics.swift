@@ -3,11 +3,14 @@ internal import Dataflow
 internal import Log
 internal import Logging
 
-/// Watches the topics that other systems keep, and that tables read in place. On the driver, each such topic gets a
-/// `TopicWatcher` when a dataflow first reads it, and ``Sources`` asks here for the topic's ends.
+/// An external table is read in place, from files or a Kafka topic, and its records are not copied into Dataprism's
+/// log. So somebody must ask the other system whether there are new records. This type does that on the driver, the
+/// node that begins each epoch (numbered step of the pipeline). It opens a `TopicWatcher` for each such table's topic,
+/// and ``Sources`` asks here where the topic ends. A topic that cannot be opened or read stops alone, and the other
+/// views go on.
 ///
-/// A topic that cannot be opened or read stops alone, and the other views go on. A watcher can save a memo for the next
-/// generation, which is the last record of the topic `_dataprism.files.<topic>.<version>`.
+/// A watcher can save a memo, which is state that it needs again after a restart or on another node. The memo is the
+/// last record of the log's topic `_dataprism.files.<topic>.<version>`.
 @NodeActor final class ExternalTopics {
     private let context: NodeContext
     private let control: ControlLog

@@ -3,12 +3,14 @@ internal import Dataflow
 internal import Log
 internal import Reading
 
-/// Chooses floors (see ``Floor``) for a table whose files were read to their end, so that its watermark follows the
-/// tables that views combine it with. ``Floors`` appends them.
+/// Suppose that a view joins a live stream with a table that was loaded from files. Once the files are read, that
+/// table's watermark (the event time that its input has reached) stands still, and the view would wait for it for ever.
+/// This type chooses the times to which such a finished table's watermark moves on, so that it follows its "partners",
+/// the tables that views combine it with. The job ``Floors`` appends each time to the table's topic as a marker record,
+/// called a floor.
 ///
-/// Such a table gets no more input, and its watermark would otherwise hold the other tables back. The watermark does
-/// not jump to the end of time, because the table may get more files, and because views that keep only their newest
-/// windows would lose them all.
+/// The watermark does not jump to the end of time, because the table may get more files, and because views that keep
+/// only their newest windows would lose them all.
 struct FinishedTables {
     /// The tables that operators combine a finished table with.
     struct Partners {
@@ -54,8 +56,8 @@ struct FinishedTables {
         return found.filter { !$0.value.tables.isEmpty }
     }
 
-    /// Whether a table ends with its files. The version that serves must too, because all versions share its records
-    /// and floors.
+    /// Whether a table reads its files once and then ends. A table can have several versions while it is being changed.
+    /// The version that queries see must end too, because all versions share the records and floors of one topic.
     static func readsFilesOnce(_ id: RelationID, _ state: ControlState) -> Bool {
         guard let table: TableSchema = state.catalog[id]?.schema, table.readsFilesOnce else { return false }
         return state.topics[table.topic]?.tables.contains {
@@ -63,7 +65,8 @@ struct FinishedTables {
         } != true
     }
 
-    /// The tables for whose watermarks a gate waits.
+    /// The tables for whose watermarks a gate waits. A gate is an operator that holds rows back until a watermark
+    /// passes.
     static func watchedTables(of gate: GraphNode, _ state: ControlState) -> [RelationID] {
         var next: GraphNode? = gate
         while let input = next?.inputs.last.flatMap({ state.catalog.node($0) }) {
@@ -105,7 +108,7 @@ struct FinishedTables {
 
     mutating func noteAppended(_ time: Int64, to table: RelationID) { known[table]?.appended = time }
 
-    /// Whether all origins of a table have ended.
+    /// Whether all inputs of a table, such as its files, have ended.
     static func hasEnded(_ id: RelationID, _ reports: SourceReports, _ state: ControlState) -> Bool {
         partitionReports(of: id, reports, state).allSatisfy { $0?.times.hasEnded == true }
     }

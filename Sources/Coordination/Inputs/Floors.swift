@@ -152,6 +152,7 @@ private struct QuietPartitions {
             }
     }
 
+    /// Appends the ``Floor`` that is due for these tables, which share a topic and an event time column.
     private func raise(_ tables: [TableSchema], _ topic: ControlState.Topic) async {
         let progress: EpochProgress = generation.progress
         guard progress.isCaughtUp else { return known = [:] }
@@ -168,6 +169,7 @@ private struct QuietPartitions {
         if await append(mark, to: floor.partitions, of: topic) { known[id]?.appended = floor }
     }
 
+    /// Moves the watermarks of a table's quiet partitions up to those of its active partitions.
     private func level(_ table: TableSchema, _ topic: ControlState.Topic) async {
         let progress: EpochProgress = generation.progress
         let read: [Origins] = topic.partitions.map { progress.reports[table.id, $0]?.times ?? Origins() }
@@ -219,7 +221,8 @@ private struct QuietPartitions {
 
     /// Appends a marker, and returns whether that worked.
     private func append(_ mark: RecordMarker, to partitions: [Int], of topic: ControlState.Topic) async -> Bool {
-        // A marker can make rows late that a COMMIT has just checked, so the marker waits at the gate as a push does.
+        // A marker can make rows late that a COMMIT has just checked, so the marker waits at the topic's gate
+        // (`PushGates`), as the records that clients send do.
         await gates.enter(topic.plan.name)
         var end: Frontier?
         defer { gates.leave(topic.plan.name, at: end) }

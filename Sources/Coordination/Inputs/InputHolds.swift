@@ -1,8 +1,10 @@
 internal import Actors
 internal import Log
 
-/// The topics that the driver has stopped reading, because their tables are about to validate records differently. A
-/// hold gives the change an exact offset at which the old rules end.
+/// A statement such as `ALTER TABLE` may check a table's records and then change the rules that validate them. No
+/// unchecked record may be processed in between. So the statement takes a "hold": the driver (the node that decides how
+/// far each step of the pipeline reads) stops reading the table's topic at a fixed offset, where the old rules end.
+/// This type is the driver's list of these holds.
 ///
 /// A holder calls ``begin(_:topics:)``, and renews the hold until a change of the catalog takes it over with
 /// ``bind(_:to:)``. A hold that is neither renewed nor bound expires. Writers go on meanwhile, and their records wait

@@ -3,11 +3,14 @@ internal import Dataflow
 internal import Log
 internal import Reading
 
-/// Chooses the floors that close the last windows over tables whose files were read to their end.
+/// A window's result is emitted when the watermark (the event time that the input has reached) passes the window's end.
+/// When a table's files have been read to their end, no later record will move the watermark, so the last windows would
+/// stay open. This type chooses the time that closes them. The job ``Floors`` appends that time to the table's topic as
+/// a marker record, called a floor.
 ///
-/// No later record will close these windows. A floor goes only as far as the last of them needs, so that views which
-/// keep their newest windows still have them. Only the gates that hold the windows' rows know that time, so the workers
-/// are asked.
+/// A floor goes only as far as the last window needs, so that views which keep their newest windows still have them.
+/// Only the gates, the operators that hold rows back until their windows close, know that time. So it is taken from the
+/// workers' statistics.
 struct LastWindows {
     /// A gate that emits rows when their windows close, and whose tables all read files once.
     struct Gate {

@@ -3,9 +3,12 @@ package import Dataflow
 internal import Log
 internal import Logging
 
-// Answers questions about the sources that copy tables from other systems: how far a copy has got, at which position
-// its source stands, and which schema changes it has seen. Statements and jobs use the answers to wait for a copy, or
-// to follow the other system's schema.
+// A source can mirror the tables of a database: it first copies their rows, and then follows their changes. Statements
+// and background jobs need to wait for such a copy, and to follow the database's schema.
+//
+// This file answers their questions: how far a copy has got, at which position or Kafka offsets a source stands, which
+// schema changes it has seen, and why it is kept stopped. It also says whether this node is the one to create sources
+// for the database's new tables, and which sinks pass changes of columns on to their targets.
 
 extension NodeRuntime {
     /// Whether an earlier source has left a position for this table's topic.

@@ -3,8 +3,10 @@ internal import Cluster
 package import Dataflow
 internal import Log
 
-// Lets a statement stop the driver from reading further in some topics while the statement checks a table and changes
-// it. Without such a hold, a source could add records that the check has not seen.
+// Lets a statement pause the processing of some tables' new records while the statement checks a table and changes it.
+// Without such a pause, called a hold, a source could add records that the check has not seen. The hold is kept by the
+// driver, the node that decides how far each step of the pipeline (epoch) reads. This file is the statement's side: it
+// asks the driver for the hold, renews it, and ends it.
 
 /// The topics that the driver reads no further on behalf of the current task. See ``InputHolds``.
 struct HeldInput: Sendable {
@@ -17,7 +19,7 @@ struct HeldInput: Sendable {
 }
 
 extension NodeRuntime {
-    /// Whether a table may get records while the pushes and statements of all nodes wait.
+    /// Whether a table may get records even while all nodes block the HTTP writes and SQL statements to it.
     package func hasOtherWriters(_ table: TableSchema) -> Bool {
         control.state.topics[table.topic].map(changes.hasOtherWriters) == true
     }

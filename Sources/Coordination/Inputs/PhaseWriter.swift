@@ -33,8 +33,8 @@ internal import Reading
                 if task.phases.isFailing { pause = min(pause, .seconds(1)) }
                 do throws(CoordinationError) {
                     if control.state.takesPhases { try await write(task) }
-                    // While nodes of the last release are members, phases are not written, and only this node knows
-                    // them.
+                    // While nodes of the previous software version are members, phases are not written, and only this
+                    // node knows them.
                     unwritten.merge(unwrittenPhases(of: task)) { first, _ in first }
                     tasks.completeness.unwritten.merge(unwritten) { $1 }
                     task.connector?.confirmPhases(task.phases.declaration)
@@ -90,7 +90,8 @@ internal import Reading
         return phase != written
     }
 
-    /// Where the partitions end. At the end of a first load, it first appends the mark for which look-ups wait.
+    /// Returns the end offsets of the topic's partitions. At the end of a first load, it first appends a "loaded"
+    /// marker record, for which joins that look rows up in the table wait.
     private func ends(of topic: ControlState.Topic, forTask index: Int) async throws(CoordinationError) -> [Int64] {
         if index == 0, topic.awaitsFirstLoad, topic.tables.contains(where: \.schema.waitsForLoad) {
             let end: Frontier = try await appends.append(.loaded, to: topic.partitions)

@@ -1,8 +1,10 @@
 internal import Actors
 internal import Dataflow
 
-/// An index of the sources that know positions in their systems, for one version of the catalog. ``SourcePositions``
-/// uses it to find which sources a reader must wait for, and which source a client's position refers to.
+/// A client that has written to PostgreSQL or Kafka can ask a query to wait for that write, by naming a position in
+/// that system, such as an LSN. This index finds the sources that such a position refers to, among the sources under
+/// the queried tables. It lists only sources whose connectors know positions. ``SourcePositions`` builds it for each
+/// version of the catalog, and does the waiting.
 struct PositionedSources: Sendable {
     struct Source: Sendable {
         /// The id of the source's group, or the topic of an external table.

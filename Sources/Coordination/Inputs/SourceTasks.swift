@@ -118,7 +118,8 @@ internal import Logging
         signal.notify()
     }
 
-    /// Why a source must wait until an administrator releases it, or nil if it need not.
+    /// Why a source is "held", which means that it must not run until an administrator allows it, as after a restore
+    /// from a backup. Returns nil if the source is not held.
     func hold(of group: SourceGroup) -> String? {
         if holds.isDrill,
             group.members.contains(where: {
@@ -447,8 +448,8 @@ internal import Logging
         signal.notify()
     }
 
-    /// The catalog version of the last search, and the position topics that were examined since their source last had
-    /// tables.
+    /// What ``findLeftSources(_:)`` remembers: the catalog version of its last search, and the position topics that it
+    /// has examined since their source last had tables.
     typealias Search = (version: Int64?, seen: Set<String>)
 
     /// On the driver, looks for the positions of sources that have no tables any more.

@@ -3,14 +3,16 @@ internal import Cluster
 internal import Dataflow
 internal import Log
 
-/// Finds the input for the next epoch, on the node that drives the epochs.
+/// Finds the input for the next epoch. The pipeline advances in numbered steps called epochs, and each epoch reads
+/// every partition up to a chosen offset. These offsets together are the epoch's frontier.
 ///
-/// The ``EpochDriver`` asks through ``look(after:demand:)`` how far each topic can be read. Topics are of three kinds:
-/// stored in the log, computed by a generator, or kept by another system (``ExternalTopics``). If an epoch takes only a
-/// part of the input, ``aligned(_:limited:)`` moves its frontier so that it splits no atomic append.
+/// On the node that begins the epochs, the ``EpochDriver`` asks through ``look(after:demand:)`` how far each topic can
+/// be read. Topics are of three kinds: stored in the log, computed by a generator, or kept by another system
+/// (``ExternalTopics``). If an epoch takes only a part of the input, ``aligned(_:limited:)`` moves its frontier so that
+/// it splits no atomic append.
 ///
-/// The state here belongs to one generation, and ``reset()`` clears it. The connectors that write to the log are run by
-/// ``SourceTasks``.
+/// The state here belongs to one generation (one assignment of work to the nodes), and ``reset()`` clears it. The
+/// connectors that write to the log are run by ``SourceTasks``.
 @NodeActor final class Sources {
     private let context: NodeContext
     private let control: ControlLog
@@ -137,6 +139,8 @@ internal import Log
         return look
     }
 
+    /// Offers the next epoch's record to the log's writer in advance, so that it can be stored together with the next
+    /// append of input. Returns nil unless the pipeline is idle and nothing can limit that epoch.
     private func offerEpoch() -> OfferedEpoch? {
         guard let writer = generation.epochWriter, let (record, due) = generation.nextRecord,
             followed.catalogVersion == state.catalogVersion, epochs.stoppedSources.isEmpty,

@@ -2,8 +2,10 @@ package import Actors
 package import Dataflow
 package import Log
 
-/// The writes that a reader must see before it answers: tokens of this system, and positions in other systems.
-/// ``SourcePositions`` waits for them.
+/// Views are updated a moment after a write, so a client that wants to read its own writes names them with its query.
+/// This type parses and holds that list. An entry is either a token, which Dataprism returned for an earlier write or
+/// answer, or a position in a source's system, such as a PostgreSQL LSN. ``SourcePositions`` then waits until the views
+/// have these writes.
 package struct WantedWrites: Sendable {
     /// A position, and the connection or source that the client has named for it.
     package struct Position: Sendable {
@@ -11,7 +13,7 @@ package struct WantedWrites: Sendable {
         var position: ExternalPosition
     }
 
-    /// What the tokens of pushes and answers ask for.
+    /// The offsets of the log that the client's tokens ask for.
     package var frontier = Frontier()
     package private(set) var positions: [Position] = []
     /// Whether the reader waits for everything that the sources' systems have committed by now.

@@ -1,8 +1,10 @@
 internal import Actors
 internal import Log
 
-/// Remembers when the records of the last epochs were appended, and how long they took to be committed. The ages and
-/// latencies in ``Measures`` come from here, mostly without a read of the log. All times are microseconds since 1970.
+/// To report how far a view is behind, the node must know when the records that it processes were appended to the log.
+/// Reading those times from the log would be slow. So this type remembers them for the last epochs (numbered steps of
+/// the pipeline), with how long each epoch's records took to become visible, and how many bytes were read. The ages and
+/// latencies in ``Measures`` come from here. All times are microseconds since 1970.
 struct AppendTimes {
     /// For each partition, the offsets at which epochs began, with their append times. Epochs whose records came at
     /// nearly the same time share an entry.

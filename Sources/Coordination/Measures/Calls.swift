@@ -32,7 +32,7 @@ extension Measures {
         package var lastError: String?
         /// Whether the last error holds up all calls.
         package var isDown: Bool = false
-        /// The caller will store no answer for an argument that no row needed any more by this time.
+        /// The job that makes the calls will store no answer for an argument that no row needed any more by this time.
         package var clearedUpTo: Int64 = 0
         /// The waits of the views and sinks that have waiting rows.
         package var waits: [RelationID: Wait] = [:]

@@ -2,7 +2,10 @@ internal import Actors
 internal import Dataflow
 internal import Log
 
-/// Turns samples of the workers' counters into the rates and sizes of ``Measures``, on the node that drives the epochs.
+/// Users want to see each table's, view's and sink's rate, lag and memory, but the workers only keep running totals.
+/// This type turns periodic samples of those totals into the rates and sizes of ``Measures``. It also feeds each
+/// relation's history and each table's anomaly detector, and estimates skew and the number of nodes needed. It runs on
+/// the driver, the one node that begins and commits the pipeline's steps (epochs).
 ///
 /// ``Reports`` passes each sample to ``take(_:bytesRead:_:)``, and reads ``measures``. This type does no I/O, and keeps
 /// its history only in memory, so a new driver starts without one. Times are microseconds of the monotonic clock.
@@ -151,6 +154,8 @@ struct Gauges {
 
     // MARK: Relations
 
+    /// Computes each table's rates and lag. Returns each partition's load in records, and the totals of all read
+    /// topics.
     private mutating func takeTables(
         _ all: MemberFacts, _ sample: Sample, _ bytesRead: [String: Int64], _ state: ControlState
     ) -> ([RelationID: [Double]], (appended: Double, covered: Double, lag: Double)) {
@@ -225,6 +230,7 @@ struct Gauges {
         marks[partition]?.first { $0.end > offset }?.time
     }
 
+    /// Fills in a relation's CPU time, memory, disk space and row rates from the figures of its operators.
     private mutating func complete(_ relation: Relation, _ all: MemberFacts, _ sample: Sample, _ state: ControlState) {
         let id: RelationID = relation.id
         let own: [OperatorID] = dependencies.own[relation.id] ?? []

@@ -1,8 +1,10 @@
 package import Actors
 package import Dataflow
 
-/// The measurements of the pipeline at one moment: each relation's rates, lag and memory, and the load of operators,
-/// workers and nodes. The driver computes them with ``Gauges``, and other nodes fetch them from the driver.
+/// The measurements of the pipeline at one moment, as the status and the metrics show them: each relation's rates, lag
+/// and memory, and the load of operators, workers and nodes. The driver (the node that commits the pipeline's steps)
+/// computes them with ``Gauges``, and other nodes fetch them from the driver. The file also has ``History``, a compact
+/// series of past measurements, and ``Figure``, which formats numbers for messages.
 ///
 /// Rates are per second, and times are in microseconds. A value is nil if it is unknown.
 package struct Measures: Sendable, Hashable, Codable {
@@ -167,7 +169,7 @@ package struct Measures: Sendable, Hashable, Codable {
 
     package init() {}
 
-    /// Whether a relation is further behind than it has promised. nil without a promise.
+    /// Whether a relation is further behind than its freshness target allows. nil if it has no target.
     package func isBroken(_ relation: Relation) -> Bool? {
         guard let promise: Int64 = relation.freshness else { return nil }
         return flows[relation.id].flatMap { $0.freshness.map { $0 > promise } ?? ($0.failure == nil ? nil : true) }

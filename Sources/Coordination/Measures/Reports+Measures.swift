@@ -188,7 +188,7 @@ extension Reports {
         let clock = WallClock.microseconds
         var topics: [RelationID: ControlState.Topic] = [:]
         for topic in state.orderedTopics { for table in topic.tables { topics[table.schema.id] = topic } }
-        /// The first record of each partition under a relation that lies beyond a frontier.
+        /// Returns the first record beyond `frontier` in each partition that a relation reads.
         func lacking(_ id: RelationID, _ frontier: Frontier) -> [(AgeMemory.Location, ControlState.Topic)] {
             (dependencies.tables[id] ?? []).compactMap { topics[$0] }.flatMap { topic in
                 topic.partitions.compactMap { partition in

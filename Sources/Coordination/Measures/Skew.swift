@@ -1,6 +1,11 @@
 package import Dataflow
 
-/// Why one worker has much more to do than the others, or would have if there were others.
+/// Explains uneven load to a user whose pipeline is slow: one worker thread has much more to do than the others,
+/// because of a frequent key or of uneven partitions. With a single worker, it names a frequent key that would keep
+/// more workers from helping. ``Gauges`` computes it from each sample.
+///
+/// The end of this file estimates how many nodes the pipeline needs. That estimate depends on the skew, because more
+/// nodes do not help one overloaded worker.
 package struct Skew: Sendable, Hashable, Codable {
     package enum Reason: Sendable, Hashable, Codable {
         /// A large share of this exchange's rows has one key.

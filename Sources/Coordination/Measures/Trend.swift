@@ -1,4 +1,6 @@
-/// The rates of four counters over the last seconds. Times are in microseconds of a monotonic clock.
+/// Turns counters that only grow, such as "rows read so far", into rates per second over the last ten seconds.
+/// ``Gauges`` keeps one trend for each operator, worker, partition and relation. A trend has room for four counters,
+/// whose meaning the caller chooses. Times are in microseconds of a monotonic clock.
 struct Trend {
     private var points: [(time: Int64, totals: SIMD4<Double>)] = []
     private var last: SIMD4<Double>?

@@ -2,11 +2,13 @@ package import Actors
 package import Dataflow
 package import Log
 
-/// This node's workers in one generation, and the shards in which they keep their rows.
+/// This node's worker threads and the rows that they hold, behind the interface ``Member``, which callers also use for
+/// other nodes. Each worker keeps its share of a view's rows in a "shard".
 ///
-/// ``Generations`` creates one local member for each generation. The driver's commands arrive through ``perform(_:)``,
-/// directly or by way of ``MemberPort``, and queries read the shards. After ``close(_:)`` no step runs, but the rows of
-/// committed epochs can still be read.
+/// The driver (the node that commits the pipeline's steps, called epochs) sends commands through ``perform(_:)``,
+/// directly or by way of ``MemberPort``. Queries read the shards, and the status asks for sizes and statistics.
+/// ``Generations`` creates a new local member for each generation, which is one assignment of work to the nodes. After
+/// ``close(_:)`` no step runs, but the rows of committed epochs can still be read.
 package actor LocalMember: Member {
     package nonisolated let pool: WorkerPool
     /// The store of the snapshots' files, or nil if this node has no folder for snapshots.
@@ -42,8 +44,8 @@ package actor LocalMember: Member {
         var failureCount: Int = 0
     }
 
-    /// The shards of versions that no longer serve, and since when. Subscribers read them even if they are dropped at
-    /// once.
+    /// The shards of view versions that a newer version has replaced, and since when. They are kept for a few seconds,
+    /// so that subscribers can finish reading them even if the old version is dropped at once.
     private var superseded: [RelationID: (shards: [ViewShard], since: ContinuousClock.Instant)] = [:]
     private static let supersededTime: Duration = .seconds(10)
 

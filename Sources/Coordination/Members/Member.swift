@@ -2,8 +2,10 @@ package import Actors
 package import Dataflow
 internal import Log
 
-/// One node's workers in one generation, as the driver and queries see them. ``LocalMember`` is this node's, and
-/// ``RemoteMember`` is another node's, so callers need not know where a worker runs.
+/// The interface to one node's worker threads. The rows of a view are spread over the workers of all nodes, so queries,
+/// and the node that commands each step of the pipeline (epoch), must address every node. ``LocalMember`` implements
+/// the interface for this node and ``RemoteMember`` over the network, so callers need not know where a worker runs. A
+/// member lasts for one generation, which is one assignment of work to the nodes.
 ///
 /// Commands change the graph only between steps, and come one at a time. The exceptions are ``RunStep`` for different
 /// dataflows, ``WriteSnapshot``, reads and facts. Every method throws `superseded` if the generation is over or the

@@ -4,6 +4,14 @@ package import Dataflow
 internal import Distributed
 package import Log
 
+// The commands with which one node, the driver, steers the worker threads of all nodes: install or remove operators,
+// open a topic, run one step of the pipeline, write or restore a snapshot, and keep state while work moves between
+// nodes. Each command is a type that says how a node carries it out, and how it is sent to another node.
+//
+// A "member" is one node's workers, and a generation is one assignment of work to the nodes. A dataflow is a set of
+// operators that advance together: the main dataflow has the running views, and other dataflows build new views in the
+// background.
+
 /// A command of a generation's driver to its members. The driver calls `group.perform(command)`.
 ///
 /// A new command needs three things, all in this file: its type, the distributed method that sends it to another node,
@@ -165,7 +173,7 @@ extension MemberPort {
 
 // MARK: Virtual topics
 
-/// Opens a virtual topic for reading.
+/// Opens a virtual topic for reading. The records of such a topic are read in place, and are not stored in the log.
 struct OpenTopic: MemberCommand {
     let topic: String
     let opening: TopicOpening

@@ -3,8 +3,9 @@ internal import Cluster
 internal import Dataflow
 internal import Log
 
-/// A proxy for the workers of another node in one generation. Commands go to that node's ``MemberPort``, and reads go
-/// over a data connection. A call that gets no answer throws `superseded`.
+/// A proxy for the worker threads of another node, so that callers can command them and read their rows as if they were
+/// local. It belongs to one generation (one assignment of work to the nodes). Commands go to that node's
+/// ``MemberPort``, and reads go over a data connection. A call that gets no answer throws `superseded`.
 struct RemoteMember: Member {
     let node: NodeID
     let generation: Generation
@@ -97,7 +98,8 @@ struct RemoteMember: Member {
             return try FragmentAnswer.decode(bytes, from: "\(name.label) on \(node)")
         } catch {
             guard error.code == .refused else { throw error }
-            // A node refuses a fragment that its release cannot decode. Then this node runs the fragment on its rows.
+            // A node refuses a query fragment that its software version cannot decode. Then this node fetches the rows
+            // and runs the fragment itself.
             let rows = try await self.rows(kind, of: name, asOf: epoch)
             return await Self.run(fragment, over: rows)
         }

@@ -2,13 +2,17 @@ internal import Actors
 internal import Dataflow
 internal import Log
 
-/// Reads the shards of one node's workers, or their copies on another node. A shard is one worker's share of a
-/// relation's rows. See ``Member`` for what each method returns.
+/// Answers reads of a view's rows, or of a view's or sink's changes, from the shards on this node. A shard is one
+/// worker thread's share of a relation's rows, and keeps the rows of several recent epochs (numbered steps of the
+/// pipeline). The shards are either this node's own, or replicas that it keeps in case another node fails.
+///
+/// ``LocalMember`` uses the reader for local callers, and ``ShardRequest``, at the end of the file, for other nodes.
+/// See ``Member`` for what each method returns.
 struct ShardReader: Sendable {
     let workers: Range<Int>
     /// The shards of each worker in `workers`.
     let shards: [ShardSet]
-    /// The shards of versions that no longer serve.
+    /// The shards of view versions that a newer version has just replaced.
     var superseded: [RelationID: [ViewShard]] = [:]
     let memory: MemoryBudget
 

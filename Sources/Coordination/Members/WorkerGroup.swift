@@ -2,8 +2,9 @@ internal import Actors
 internal import Dataflow
 internal import Log
 
-/// All workers of one generation, on all nodes. The driver sends its commands to the group, and queries read rows from
-/// it.
+/// The worker threads of all nodes, addressed as one. A view's rows are spread over all workers, so a query must
+/// collect them from every node, and each command that steps or changes the pipeline must reach every node. The group
+/// has one ``Member`` for each node of a generation (one assignment of work to the nodes).
 ///
 /// A call goes to all members at once and returns when all are done. The first failure cancels the other calls and is
 /// thrown.

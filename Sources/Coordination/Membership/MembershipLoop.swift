@@ -2,15 +2,17 @@ internal import Actors
 internal import Cluster
 internal import Log
 
-/// The task that keeps a node in its cluster. In each round it makes the writes that ``NodeMembership`` has queued, in
-/// order, and then reads the control log and the heartbeats back.
+/// The task that keeps a node in its cluster. Nodes join, leave and assign work by appending records to a shared
+/// control log, and act only on records that they have read back. In each round, this loop makes the writes that
+/// ``NodeMembership`` has queued, in order, and then reads the control log and the coordinator's heartbeats.
 @NodeActor struct MembershipLoop {
     let control: ControlLog
     let membership: NodeMembership
     let served: Served
     let move: MovePreparation
 
-    /// The log is read at least this often. This renews the node's lease, and shows when the coordinator is silent.
+    /// The log is read at least this often. A read renews the node's lease (its right to answer queries, which requires
+    /// a recent read), and shows when the coordinator is silent.
     private static let readInterval: Duration = .milliseconds(1_000)
 
     /// Runs until the node has left or the task is cancelled.

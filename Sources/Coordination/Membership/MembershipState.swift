@@ -1,7 +1,9 @@
 internal import Cluster
 internal import Log
 
-/// The mutable state of ``NodeMembership``: the state machine that decides, and the writes that it has asked for.
+/// The data that a node keeps while it is part of a cluster: the state machine ``ClusterNode``, which decides when to
+/// join, leave and assign work, and the queue of log writes that it has asked for. ``NodeMembership`` owns this value.
+/// A node without a cluster has none.
 struct MembershipState {
     /// A write to the log that has been decided but not yet made.
     enum Write: Sendable {
@@ -12,7 +14,7 @@ struct MembershipState {
         case trim(below: Int64)
         case heartbeat(term: Term)
         case question(term: Term)
-        /// A record of the next version. Nodes of this version skip it.
+        /// A record that imitates the next software version. Nodes of this version skip it.
         case hint(String)
     }
 
@@ -25,7 +27,7 @@ struct MembershipState {
     /// The last version of the control state that the transport and the connector tasks know.
     var notedVersion: Int64 = -1
     var hasLeft = false
-    /// Why the process cannot have its name.
+    /// Why the cluster refuses this process, or nil if it does not.
     var refusal: String?
 
     init(node: ClusterNode, heartbeatOffset: Int64) {

@@ -4,8 +4,13 @@ package import Dataflow
 internal import Log
 internal import Logging
 
-/// Handles missing plug-ins. A node that lacks a needed function gets no work. If no node has the function, the
-/// pipeline is paused, so that no state is lost.
+// Views can call functions from plug-ins, which each node loads at its start, so a node may lack a function that a view
+// needs. Such a node gets no work. If no node has the function, the pipeline is paused, so that no state is lost.
+//
+// This file decides on that pause, and lets a deployment end it by suspending the views that it replaces anyway. It
+// also lists which nodes have which plug-ins, and which plug-in functions under a view were found to be impure.
+
+/// A plug-in item is one thing that a plug-in provides, such as a function.
 extension NodeMembership {
     /// The keys of the plug-in items that views need and that a node with work lacks.
     var lackedPlugins: Set<String> {

@@ -4,7 +4,12 @@ internal import Dataflow
 internal import Log
 internal import Logging
 
-/// Makes this node a member of its cluster, and tells the other components which nodes and which generation exist.
+/// Makes this node a member of its cluster: it joins, watches the other nodes, and leaves. Other components ask here
+/// which nodes exist and what work this node has.
+///
+/// Three terms recur. An incarnation is one membership of a node, from its joining until it leaves or is removed. A
+/// generation is one numbered assignment of work to the nodes. The lease is the node's right to answer queries, which
+/// lasts only for a short time after each read of the control log (the shared record of the cluster's decisions).
 ///
 /// The decisions are made by ``ClusterNode``, a state machine without I/O: when to join, whom to probe, and, on the
 /// coordinator, how to assign the work. This type passes events to it through ``feed(_:)`` and carries out the effects.
@@ -31,7 +36,7 @@ internal import Logging
         case ended
         /// Another generation was read back.
         case adopted
-        /// The control log has new records, and this node's decisions know them.
+        /// The control log has new records, and the state machine has seen them.
         case read
         /// The node has left, or can no longer follow the log.
         case closed
@@ -73,7 +78,7 @@ internal import Logging
     var hasLeft: Bool { membershipState?.hasLeft == true }
     /// Why the cluster refuses this process. nil if it does not.
     var refusal: String? { membershipState?.refusal }
-    /// Whether an answer may be sent now: the node is alive, and has known the log's end within its lease.
+    /// Whether an answer may be sent now: the node is a member, and has recently read the control log to its end.
     var holdsLease: Bool { holdsLease(at: context.now) }
 
     func holdsLease(at time: Instant) -> Bool { membershipState?.node.holdsLease(now: time) ?? true }
@@ -120,6 +125,8 @@ internal import Logging
 
     // MARK: Running
 
+    /// Prepares this node to join its cluster, by creating the state machine and the topics that it needs. Does nothing
+    /// on a node without a cluster.
     func take() async throws(CoordinationError) {
         guard let cluster = context.cluster else { return }
         // The clock's topic is created here too. Any node may append a tick for a query, and the driver must know of
@@ -214,8 +221,8 @@ internal import Logging
 
     // MARK: Decisions
 
-    /// Passes an event to the node's decisions and carries out their effects. ``MembershipLoop`` makes the appends, in
-    /// order.
+    /// Passes an event to the state machine and carries out its effects. Appends are only queued, and
+    /// ``MembershipLoop`` makes them in order.
     func feed(_ event: ClusterNode.Event) {
         for effect in membershipState?.handle(event, controlState: control.state, now: context.now) ?? [] {
             carryOut(effect)
@@ -299,7 +306,8 @@ internal import Logging
         }
     }
 
-    /// Acts on what the control state says about other nodes.
+    /// If the control log has new records, passes the nodes' addresses and the sources' tasks on, and tells the
+    /// listeners.
     private func noteFold() {
         guard let membershipState, membershipState.notedVersion < control.state.version else { return }
         self.membershipState?.notedVersion = control.state.version
@@ -308,6 +316,7 @@ internal import Logging
         events.send(.read)
     }
 
+    /// Tells the network layer the address of each node.
     private func locate() {
         let nodes = control.state.cluster.registrations.map { ($0.node, $0.description.cluster) }
         context.cluster?.located(membershipState?.own, Dictionary(uniqueKeysWithValues: nodes))

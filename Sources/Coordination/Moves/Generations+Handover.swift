@@ -4,7 +4,12 @@ internal import Dataflow
 internal import Log
 internal import Logging
 
-/// Lets a generation continue with the in-memory state of the generation before, when nodes join or leave as planned.
+/// When nodes join or leave as planned, the cluster begins a new generation (assignment of work to the nodes). A new
+/// generation normally restores its state from a snapshot and the log, which pauses the views. A "handover" avoids
+/// that: the nodes keep their state in memory, and the next generation continues with it.
+///
+/// The node that drives the pipeline uses this file twice: to tell the nodes to keep their state, and, when the next
+/// generation begins, to check that all of them can continue with it.
 extension Generations {
     /// The state that this node keeps from a generation that has paused for a handover.
     struct PausedState {
@@ -13,6 +18,7 @@ extension Generations {
         let threads: WorkerPool.Threads
     }
 
+    /// Records the progress of a move in the control log. With a handover, first tells all nodes to keep their state.
     func note(_ record: ClusterRecord.Moved, _ handover: Handover?, _ part: Part) async throws(CoordinationError) {
         do throws(CoordinationError) {
             if let handover { try await part.group.perform(KeepState(handover: handover)) }

@@ -4,8 +4,9 @@ internal import Dataflow
 internal import Log
 internal import Logging
 
-/// Measures the load from which the coordinator decides where vnodes go. ``own()`` measures this node's state and work,
-/// and ``all()`` collects that from all nodes. When ``NodeMembership`` wants the load, this type feeds it the result.
+/// To balance the cluster, the coordinator node moves vnodes (fixed shares of all keys) from busy or full nodes to
+/// others. This type measures the load on which that decision rests. ``own()`` measures this node's state and work, and
+/// ``all()`` collects that from all nodes. When ``NodeMembership`` wants the load, this type feeds it the result.
 @NodeActor final class LoadMeter {
     private let context: NodeContext
     private let control: ControlLog

@@ -3,11 +3,14 @@ internal import Dataflow
 internal import Log
 internal import Logging
 
-/// Makes a snapshot before a join or a drain that cannot be a ``Move``, so that the pause is short.
+/// Keeps the pause short when a node joins, or is drained of its work. Usually the state moves while the pipeline runs
+/// (``Move``). Where that is not possible, all nodes restart from the last snapshot and process the records after it
+/// again. So this type first makes a fresh snapshot.
 ///
-/// ``MembershipLoop`` asks ``allows(_:)`` before it appends an assignment, which is held back until the preparation is
-/// done. If the snapshot takes too long or fails, the generation begins without it. But if records were deleted, work
-/// moves only once some snapshot has been verified, because the nodes' memory may be the last copy of the state.
+/// ``MembershipLoop`` asks ``allows(_:)`` before it appends the new assignment of work, which is held back until the
+/// preparation is done. If the snapshot takes too long or fails, the assignment goes ahead without it. But if old
+/// records were deleted from the log, work moves only once some snapshot has been verified, because the nodes' memory
+/// may be the last copy of the state.
 @NodeActor final class MovePreparation {
     private let context: NodeContext
     private let control: ControlLog

@@ -3,8 +3,10 @@ internal import Cluster
 internal import Dataflow
 internal import Log
 
-// Runs a sink as several tasks on several nodes, so that its rows need not all pass through the driver. `SinkTasks` on
-// the driver sends a `SinkRequest` for each step to the `SinkHost` of the task's node.
+// Runs a sink (a writer to another system) as several tasks on several nodes, so that its rows need not all pass
+// through one node. The driver, the node that commits the pipeline's steps, still directs each batch: its `SinkTasks`
+// sends a `SinkRequest` for each step of the batch to the `SinkHost` of the task's node. A "member" here is one node's
+// workers, which hold that node's share of the rows.
 
 /// The driver's call for one task of a sink.
 package struct SinkRequest: Sendable, Codable, Equatable {

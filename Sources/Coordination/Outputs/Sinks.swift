@@ -4,15 +4,16 @@ internal import Dataflow
 internal import Log
 internal import Logging
 
-/// Runs the sinks, which write the changes of views to other systems. Sinks run on the node that drives the epochs,
-/// although their writes may be spread over several nodes (``SinkTasks``).
+/// Runs the sinks, which write the changes of views to other systems, and reports their status. Sinks run on the
+/// driver, the node that begins and commits the epochs (the pipeline's numbered steps), although their writes may be
+/// spread over several nodes (``SinkTasks``).
 ///
-/// The ``EpochDriver`` says when to open, run and stop each sink. Opening a sink's `SinkLog` fences earlier drivers,
-/// and tells which batch was written last. A run then feeds a `SinkTask` with ``CommittedChanges``, and follows the
-/// sink's orders, such as pausing.
+/// The ``EpochDriver`` says when to open, run and stop each sink. Each sink records its batches in a `SinkLog`. Opening
+/// that log locks earlier drivers out, and tells which batch was written last. A run then feeds a `SinkTask` with
+/// ``CommittedChanges``, and follows the sink's "orders", which are a user's instructions such as to pause.
 ///
-/// A sink that fails stops alone, and waits until it is resumed or its connection changes. The rights of a sink's owner
-/// are checked before each batch with rows is sent.
+/// A sink that fails stops alone, and waits until it is resumed or its connection changes. The rights of the user who
+/// owns a sink are checked before each batch with rows is sent.
 @NodeActor final class Sinks {
     private let context: NodeContext
     private let control: ControlLog

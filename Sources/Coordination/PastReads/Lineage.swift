@@ -2,8 +2,9 @@ internal import Actors
 internal import Dataflow
 internal import Log
 
-/// The input on which the rows of some relations depend: their topics, and possibly the clock. If ``part(of:)`` gives
-/// the same input for two log positions, the relations have the same rows at both.
+/// The input on which the rows of some relations depend: their topics, and possibly the clock. Reads of the past use it
+/// to avoid computing rows again. If ``part(of:)`` gives the same input for two positions in the log, the relations
+/// have the same rows at both, however much other tables have changed in between.
 struct Lineage: Sendable {
     let topics: [ControlState.Topic]
     let readsClock: Bool

@@ -2,9 +2,12 @@ internal import Actors
 internal import Dataflow
 internal import Log
 
-// Applies holds to reads of earlier or pinned epochs. While a data quality rule (an expectation) with `ON VIOLATION
-// HOLD` is violated, the views behind it are held at their last good epoch, and a read of the past must not reveal the
-// bad rows either.
+// A user can give a data quality rule (an expectation) the clause `ON VIOLATION HOLD`. While that rule is violated, the
+// views downstream of it are "held": queries see them as they were at the last good epoch (numbered step of the
+// pipeline).
+//
+// This file reads views at that good epoch. It also applies holds to queries of the past and to transactions that read
+// at a fixed epoch, because these must not reveal the bad rows either.
 
 extension NodeRuntime {
     /// The expectations that hold views now.

@@ -4,8 +4,9 @@ package import Log
 internal import Logging
 internal import Synchronization
 
-// Serves queries at an earlier epoch or time, and transactions that read at one pinned epoch. The workers keep only
-// recent epochs, so `PastReads` computes older rows again from a snapshot and the log.
+// Serves queries that ask for the rows at an earlier time or epoch (numbered step of the pipeline). It also serves
+// transactions, which "pin" one epoch so that all their queries see the same rows. The workers' stores of rows, called
+// shards, keep only recent epochs, so `PastReads` computes older rows again from a snapshot and the log.
 
 extension NodeRuntime {
     /// Reads the rows of relations at an earlier point. If the point is a time, the epoch of the answer is `.min`.
@@ -16,7 +17,8 @@ extension NodeRuntime {
         _ relations: [RelationID], for query: QueryPlan?, at point: ReadPoint, timeout: Duration
     ) async throws(CoordinationError) -> ViewRead {
         let named: [RelationID] = relations + (query?.inlined?.views ?? [])
-        // Holds do not apply to the inactive versions of a release, which are compared as they are.
+        // While a change of the pipeline is deployed, the new versions of views stand by, and are compared with the old
+        // ones as they are. So a violated expectation does not hold them at an earlier epoch.
         guard named.allSatisfy({ !served.catalog.standsBy($0) }) else {
             return try await pastReads.read(relations, for: query, at: point, timeout: timeout)
         }
@@ -295,8 +297,8 @@ extension NodeRuntime {
     func rows(of view: RelationID, at logPosition: LogPosition, through fragment: QueryFragment?, allowsReplay: Bool)
         async throws(CoordinationError) -> [Delta]
     {
-        // Shards still keep a version for a while after a release has dropped it. Later generations never had that
-        // version.
+        // Shards still keep an old version of a view for a while after a deployment has dropped it. Workers that were
+        // started later never had that version.
         if let serving: Serving = served.serving,
             serving.hasSeen(logPosition.epoch, of: view)
                 || state.catalog[view] == nil && logPosition.epoch <= serving.epoch

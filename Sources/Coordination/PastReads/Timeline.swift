@@ -2,8 +2,9 @@ internal import Actors
 internal import Dataflow
 internal import Log
 
-/// Finds the position in the log that belongs to a past epoch or time, by searching the epochs' topic and the records'
-/// append times. Reads of the past use it to learn up to where they must replay.
+/// A query can ask for the rows as they were at an earlier time or epoch (numbered step of the pipeline). To compute
+/// these rows, ``PastReads`` must know how far each partition had been read then, which is called a frontier. This type
+/// finds that position, by searching the log's records of past epochs and the append times of the tables' records.
 struct Timeline: Sendable {
     let context: NodeContext
     let state: ControlState

@@ -1,8 +1,9 @@
 internal import Actors
 internal import Synchronization
 
-/// An asynchronous mutex that is granted in order of arrival. ``serve(_:)`` runs the work of one task at a time, and a
-/// task that is cancelled while it waits leaves the line.
+/// An asynchronous mutex that is granted in order of arrival. ``PastReads`` and ``Verifications`` use it to compute
+/// only one set of views again at a time, because each such computation takes much memory. ``serve(_:)`` runs the work
+/// of one task at a time, and a task that is cancelled while it waits leaves the line.
 final class WaitingLine: Sendable {
     private let line: Mutex<[AsyncSignal]> = Mutex([])
 

@@ -2,9 +2,9 @@ internal import Actors
 internal import Dataflow
 internal import Log
 
-/// A hold on the records of a table, for a scan that reads the log without workers. Get one from
-/// ``Replays/records(of:)``, read through ``log(as:)``, and always call ``release()``. Until then, a retention does not
-/// delete the records.
+/// Lets a query scan a table's records straight from the log, without the risk that the table's retention deletes them
+/// in the middle of the scan. Get a value from ``Replays/records(of:)``, read through ``log(as:)``, and always call
+/// ``release()``, which allows the deletion again.
 struct HeldRecords: Sendable {
     let topic: ControlState.Topic
     let table: ControlState.Topic.Table

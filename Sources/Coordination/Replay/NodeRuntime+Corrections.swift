@@ -3,9 +3,12 @@ package import Dataflow
 internal import Log
 internal import Reading
 
-// The node's operations for correcting data: dismissing dead letters (refused records), reading and replacing single
-// records, and partial replays, which compute only a slice of a view again. The statements and workflows that make
-// corrections are built from these steps.
+// When bad records have arrived, or a view was computed wrongly, a user corrects the data with SQL statements. This
+// file has the node's operations from which those statements are built:
+//
+// It starts, watches and discards partial replays, which compute only a slice of a view's rows again. It closes dead
+// letters (refused records or failed rows), and lists a sink's dead letters and records what is to be done with them.
+// It reads single records and appends their replacements. And it stores the records of such jobs in the catalog.
 
 extension NodeRuntime {
     /// Builds a slice of some views again, and replaces that slice of their rows. Returns once queries see the result.
@@ -74,6 +77,7 @@ extension NodeRuntime {
         }
     }
 
+    /// Records what is to be done with these dead letters of a sink, by appending the order to the topic that has them.
     package func order(_ order: SinkLetter.Order, for letters: [SinkLetter], of sink: SinkDefinition)
         async throws(CoordinationError)
     {

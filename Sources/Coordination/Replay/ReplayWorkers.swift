@@ -3,10 +3,13 @@ internal import Cluster
 package import Dataflow
 package import Log
 
-/// The temporary workers of one replay, which run within a memory budget.
+/// The temporary worker threads of one replay. A replay computes views again from the log or from a snapshot, for
+/// example for a query of the past. It gets workers of its own, with a memory budget, so that it does not disturb the
+/// running pipeline.
 ///
 /// ``Replays`` calls ``install()``, restores a snapshot if there is one, runs the steps, and calls ``close()``. Closing
-/// frees the operators' state. The shards remain as the replay's result, and ``rows(_:of:)`` or ``group()`` reads them.
+/// frees the operators' state. The shards (each worker's share of the views' rows) remain as the replay's result, and
+/// ``rows(_:of:)`` or ``group()`` reads them.
 package struct ReplayWorkers: Sendable {
     package let pool: WorkerPool
     /// The shards of each worker.
@@ -26,7 +29,7 @@ package struct ReplayWorkers: Sendable {
     private static let stepRecordsMax: Int64 = 250_000
 
     /// - Parameters:
-    ///   - snapshot: if it has all state, the workers get the vnodes of those that wrote it.
+    ///   - snapshot: if it has all state, the keys are divided among the workers as they were when it was written.
     ///   - subject: what is computed, for messages: "the rows of t".
     package init(
         _ replay: Replay, log: any EventLog, _ configuration: RuntimeConfiguration, like snapshot: SnapshotSource?,

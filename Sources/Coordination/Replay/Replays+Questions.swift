@@ -2,9 +2,11 @@ internal import Actors
 package import Dataflow
 internal import Log
 
-// Finds the calls of recorded functions that a planned graph would make, without making them. A recorded function calls
-// a model or a service, and a row waits until its answer is in the log. So a replay that is left with waiting rows
-// shows which answers are missing.
+// A view can use a recorded function, which calls a model or a service and keeps the answers in the log. This file
+// finds out which calls some planned views would still have to make, without making them.
+//
+// It computes the views' operators over the existing records on temporary workers (a replay). A row whose answer is not
+// in the log waits, so the rows that are left waiting show which answers are missing.
 
 extension NodeRuntime {
     /// Replays a graph up to the epoch that queries see. Returns the messages of its rows that wait for an answer.

@@ -3,8 +3,9 @@ package import Dataflow
 package import Log
 internal import Reading
 
-// Reads a filtered part (a slice) of a table's records from the log, for a trace that follows a few rows through the
-// operators. The records are held against deletion during the read.
+// To explain how a result came about, a trace follows a few rows through a view's operators. It needs only those
+// records of a table that pass a filter, which are called a slice. This file reads such a slice from the log, and keeps
+// the table's retention from deleting the records during the read.
 
 extension NodeRuntime {
     /// Reads a slice of a table's records below a frontier. Returns also where each partition now begins, if the table

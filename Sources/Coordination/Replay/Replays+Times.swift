@@ -2,8 +2,10 @@ internal import Actors
 internal import Dataflow
 internal import Log
 
-// Finds the event times that old records have reached, before the retention deletes these records. The times decide
-// which later records are late, so they must outlive the records.
+// A record is refused as late if its event time is too far behind the times of earlier records. When a table's
+// retention deletes those earlier records, a later recomputation must still refuse the same records. So before it
+// deletes, ``Retention`` calls this file, which reads the old records once more and returns the event times that they
+// have reached, for the retention to save.
 
 extension Replays {
     /// Replays the records below these offsets in the tables that can have late records, and returns the reports with

@@ -2,13 +2,15 @@ package import Dataflow
 internal import Log
 internal import Logging
 
-/// The description of a partial replay. The journal keeps it while the replay runs, so that any node can continue.
+/// A partial replay computes a slice of a view's rows again, such as the rows of one customer. It must go on if the
+/// node that started it fails. So this description of the work is kept in the journal, an internal topic of the log,
+/// from which any node can read it. The file also writes and reads that entry.
 ///
-/// The replay's condition may contain personal values. So it is not stored in the control log, which no erasure
-/// reaches.
+/// The condition that selects the slice may contain personal values. So it is not stored in the control log with the
+/// replay's other data: a user's request to erase data can empty the journal, but never changes the control log.
 package struct SliceWork: Sendable, Codable {
     package let partialBackfill: PartialBackfill
-    /// The readers that are computed whole afterwards.
+    /// The views that read the replayed views, and that are computed again in full afterwards.
     package let whole: [RelationID]
 
     private enum CodingKeys: String, CodingKey {

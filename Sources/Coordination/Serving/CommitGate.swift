@@ -2,7 +2,9 @@ internal import Actors
 internal import Log
 internal import Synchronization
 
-/// Lets tasks wait until a committed epoch covers a frontier. This is how a query reads its client's own writes.
+/// Lets a query wait until the views have processed its client's own writes. The writes are named by a frontier, which
+/// is an offset for each partition. The wait ends when an epoch (a numbered step of the pipeline) that has read up to
+/// these offsets is committed.
 ///
 /// ``Served`` calls ``commit(_:isOpen:)`` for each epoch, and any thread may call ``wait(for:atMost:)``. A wait
 /// succeeds only while the gate is open, which means that queries may see the epoch. ``close()`` ends all waits.

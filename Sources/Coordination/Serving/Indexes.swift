@@ -3,13 +3,15 @@ internal import Dataflow
 internal import Log
 internal import Logging
 
-/// Tells this node's shards which indexes to keep, whenever the catalog or the generation changes. So an index is built
-/// before a query needs it, and a dropped index releases its memory.
+/// Makes `CREATE INDEX` and `DROP INDEX` take effect on this node. An index is kept by each shard, which is one
+/// worker's share of a relation's rows. This type tells the node's shards which indexes to keep, whenever the catalog
+/// changes or the node gets new workers. So an index is built before a query needs it, and a dropped index releases its
+/// memory.
 @NodeActor final class Indexes {
     let context: NodeContext
     private let control: ControlLog
     private let served: Served
-    /// What the shards were told last, and their generation.
+    /// The indexes that the shards were last told to keep, and the generation (assignment of work) of those shards.
     private var told: (orders: [RelationID: [[SortKey]]], generation: Generation?) = ([:], nil)
     private var isDue: Bool = true
     private var work: Task<Void, Never>?

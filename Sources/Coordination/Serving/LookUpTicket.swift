@@ -4,11 +4,15 @@ package import Dataflow
 package import Log
 internal import Synchronization
 
-/// Lets a session run a ``QueryProgram`` on its own thread, without calling the node's actor for each query.
+/// Makes small, frequent queries fast. Such a query is compiled into a ``QueryProgram``, and a ticket lets the session
+/// run that program on its own thread, without waiting for the node's single actor each time.
 ///
-/// A ticket caches what the actor has found out about one committed epoch: which relations can be read without a wait
-/// or a warning, and where their shards are. Get one from ``NodeRuntime/ticket(for:at:after:)``. A ticket is valid only
-/// for a moment, throughout which the node is known to hold its lease. So check ``isValid`` after reading.
+/// A ticket caches what the actor has found out about one committed epoch (numbered step of the pipeline): which
+/// relations can be read without a wait or a warning, and which workers' stores (shards) have their rows. Get one from
+/// ``NodeRuntime/ticket(for:at:after:)``.
+///
+/// A node may answer only while it has its lease, which means that it has recently read the cluster's control log. A
+/// ticket is valid only for a moment, throughout which the lease is known to last. So check ``isValid`` after reading.
 package final class LookUpTicket: Sendable {
     /// Where the rows of a relation are.
     struct RelationLocation: Sendable {
@@ -46,7 +50,8 @@ package final class LookUpTicket: Sendable {
 
     var isValid: Bool { MonotonicClock.nanoseconds < end }
 
-    /// Whether the ticket has the locations of all relations of the program, and no hold applies to them.
+    /// Whether the ticket has the locations of all relations of the program, and none of them is held at an earlier
+    /// epoch because of bad rows.
     package func serves(_ program: QueryProgram) -> Bool {
         places.withLock { places in program.relations.allSatisfy { (places[$0] ?? nil) != nil } }
             && (serving.holds.isEmpty || serving.holds.oldest(over: program.relations + program.inlinedViews) == nil)

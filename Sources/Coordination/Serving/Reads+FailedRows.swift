@@ -2,9 +2,12 @@ internal import Actors
 internal import Dataflow
 internal import Log
 
-// Keeps failed rows from misleading a query. A row that fails in a view becomes a dead letter and is missing from the
-// result, which can make a count or a `NOT EXISTS` wrong. These functions find out whether a query is affected, and
-// refuse reads of views that such dead letters hold back.
+// Keeps failed rows from misleading a query. A row that fails in a view, for example by a division by zero, is set
+// aside as a "dead letter" and is missing from the result. That can make a count or a `NOT EXISTS` wrong.
+//
+// `Reads` uses these functions to find out whether a query is affected, so that the client can be told. A view can also
+// be "held", which means that it must not be read while such dead letters exist. The functions find out whether that
+// was so at the epoch (numbered step of the pipeline) that is read, and make the error that refuses the read.
 
 extension CatalogState {
     /// Returns, for each view whose missing rows could mislead the query's reader, the views in which rows may have

@@ -4,11 +4,13 @@ internal import Dataflow
 internal import Log
 internal import Reading
 
-// Lets queries scan tables without a key. Only the rows of tables with a key are kept by the workers, so other tables
-// are decoded from the log, and this file limits such a scan to the partitions and offsets that the query needs.
+// Lets queries scan tables without a primary key. The workers keep the rows only of tables with a key, so other tables
+// are decoded from the log for each query. This file limits such a scan to the partitions and offsets that the query
+// needs. It also makes sure that the scan leaves out the records that the table has refused as late.
 
 extension Reads {
-    /// Refuses to read a virtual topic that no view or sink has read yet, because nothing has computed its records.
+    /// Refuses to query a generated or external table that no view or sink has read yet, because the pipeline has not
+    /// taken in any of its records.
     func checkIsRead(_ id: RelationID, _ frontier: Frontier) throws(CoordinationError) {
         guard let schema: TableSchema = control.state.catalog[id]?.schema,
             let topic: ControlState.Topic = control.state.topics[schema.topic], !control.state.isRead(topic),

@@ -4,8 +4,10 @@ package import Dataflow
 package import Log
 internal import Logging
 
-// Collects the rows that a query needs from the workers of all nodes and from the log, all at one committed epoch. A
-// fragment is the part of a query that runs where the rows are, so that less data travels.
+// Collects the rows that a query needs from the workers of all nodes and from the log, all at one committed epoch
+// (numbered step of the pipeline). A frontier is the set of offsets up to which an epoch has read. A shard is one
+// worker's share of a relation's rows. A fragment is the part of a query that runs at the shards, so that less data
+// travels.
 
 /// The rows of relations at one committed epoch.
 package struct ViewRead: Sendable {

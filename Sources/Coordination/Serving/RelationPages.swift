@@ -2,11 +2,13 @@ internal import Actors
 package import Dataflow
 internal import Log
 
-/// Reads the results of a query's fragment page by page, when they are too large for memory. The relation is a view or
-/// a table with a key.
+/// Lets a query read a view, or a table with a key, whose matching rows are too large for memory. ``Reads`` returns
+/// this object in place of the rows. It runs the query's fragment (the part that runs where the rows are, such as a
+/// filter) on one page of the relation at a time.
 ///
-/// Each page is a range of vnodes, whose width adapts to the size of the previous page. The epoch stays pinned until
-/// the last page is read or this object is released, so all pages are of the same epoch.
+/// Each page is a range of vnodes (fixed shares of all keys), whose width adapts to the size of the previous page. The
+/// workers keep the rows of the query's epoch (numbered step of the pipeline) until the last page is read or this
+/// object is released, so all pages show the same state.
 @NodeActor package final class RelationPages: RowPages {
     private let relation: Relation
     private let fragment: QueryFragment

@@ -4,15 +4,17 @@ internal import Dataflow
 internal import Log
 internal import Synchronization
 
-/// Tracks what queries see on this node: the newest committed epoch that they may read, and the nodes that hold its
-/// rows. It also says whether the node is ready for clients.
+/// Tracks what queries see on this node: the newest committed epoch (numbered step of the pipeline) that they may read,
+/// and the nodes that hold its rows. It also says whether the node is ready for clients, and answers other nodes'
+/// requests for rows.
 ///
-/// The driver calls ``serve(_:)`` after each commit, and other nodes call ``take(_:)`` with the driver's notice.
-/// Readers wait at ``gate`` for an epoch that covers their input, take ``serving``, and pin its epoch while they read.
+/// The driver, which is the node that commits the epochs, calls ``serve(_:)`` after each commit. Other nodes call
+/// ``take(_:)`` with the driver's notice. Readers wait at ``gate`` for an epoch that covers their input, take
+/// ``serving``, and pin its epoch while they read, so that the workers keep its rows.
 ///
-/// ``serving`` outlasts its generation, so reads go on while the next generation catches up. The workers of an ended
-/// generation are retained for that purpose. Once this node's incarnation has ended, its own queries no longer see the
-/// epoch, because the cluster has gone on without the node.
+/// When the nodes change, a new generation (assignment of work) begins with new workers. The old workers and
+/// ``serving`` are retained, so reads go on while the new workers catch up. But once this node's membership (its
+/// "incarnation") has ended, its own queries no longer see the epoch, because the cluster has gone on without the node.
 @NodeActor final class Served {
     private let context: NodeContext
     let control: ControlLog

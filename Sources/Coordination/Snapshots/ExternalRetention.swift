@@ -3,10 +3,13 @@ internal import Cluster
 internal import Dataflow
 internal import Log
 
-/// Follows the retention of an ``ExpiringTopic``, whose records another system deletes without asking.
+/// An external table reads a topic of another system in place, and that system may delete old records without asking
+/// (``ExpiringTopic``). After a restart, the views over the table could then not be computed again, unless a snapshot
+/// of their state covers the deleted records.
 ///
-/// For each such topic, a job on the driver makes sure that a snapshot covers the records long before they expire, and
-/// reports a problem if none does. After the records are gone, the job records the trim in the control log.
+/// So for each such topic, a background job makes a snapshot long before the records expire, and reports a problem if
+/// it cannot. After the records are gone, the job deletes the snapshots that would need them, and notes the topic's new
+/// start in the control log. The jobs run on the driver, the node that commits the pipeline's steps.
 @NodeActor final class ExternalRetention {
     private let context: NodeContext
     private let control: ControlLog

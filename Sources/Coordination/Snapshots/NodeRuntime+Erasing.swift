@@ -3,8 +3,15 @@ package import Dataflow
 package import Log
 internal import Reading
 
-/// The steps of an erasure, which removes records from the log, the archive and the snapshots. Each step can be
-/// repeated, so an erasure that was interrupted simply runs again.
+// A user can demand that some records be erased for good, for example a person's data. Deleting the rows is not enough,
+// because the data also lies in the log, the archive, the snapshots, the dead letters (rows that a sink's target
+// refused) and the history of SQL definitions.
+//
+// This file has the node's steps for such an erasure, which the statement calls in order: check that the table allows
+// it, scan the stored records, append tombstones (records that delete a key), overwrite the stored data, and replace
+// the snapshots.
+
+/// Each step can be repeated, so an erasure that was interrupted simply runs again.
 extension NodeRuntime {
     /// Throws `refused` if the table's records cannot be erased now.
     ///

@@ -6,9 +6,10 @@ internal import Logging
 
 /// Deletes records that are older than their table's retention, and records that an administrator trims.
 ///
-/// The driver runs one job for each topic with a retention (``orders``). Views were computed from the old records, so
-/// those records may go only when no recovery needs them: all kept snapshots must cover them. The job therefore makes
-/// new snapshots, and deletes old ones, to let the retention advance.
+/// Views were computed from the old records, and a recovery restores a snapshot of their state and reads the records
+/// after it. So old records may go only when all kept snapshots cover them. The driver (the node that commits the
+/// pipeline's steps) runs one job for each topic with a retention (``orders``). The job makes new snapshots, and
+/// deletes old ones, to let the retention advance. For the status, this type also explains what holds a retention up.
 ///
 /// Records that a table reads are deleted only after the control log has accepted a `trim` record, and never while a
 /// reader holds them (``SnapshotHolds``).
@@ -119,7 +120,8 @@ internal import Logging
             return "the node makes no snapshots; start it with --snapshots"
         }
         let epochs = generation.progress
-        // Without a snapshot from before a hold, its rows are computed from all records.
+        // A violated expectation (a data quality rule) holds views at an earlier epoch. Without a snapshot from before
+        // that epoch, the held rows are computed from all records.
         for hold in epochs.holds where !hold.isOfDeadLetters && state.heldSnapshots(by: [hold]).isEmpty {
             guard let rule: Relation = state.catalog.entry(hold.cause) else { continue }
             if relations(of: topic).contains(where: { hold.behind.contains($0.id) }) { return Self.need(of: rule) }

@@ -3,7 +3,8 @@ internal import Cluster
 internal import Log
 internal import Logging
 
-// Holds: the reservations with which a reader keeps snapshot files and records from being deleted. The reader and the
+// A query, an export or a backup may read old records or a snapshot's files just when the retention wants to delete
+// them. So the reader first takes a "hold", a reservation that keeps them from being deleted. The reader and the
 // deleter may be different processes, so holds are shared through a topic of the log.
 
 /// The snapshot files and the records that one reader needs until it is done. This is a stored format.

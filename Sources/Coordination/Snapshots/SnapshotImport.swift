@@ -1,7 +1,9 @@
 internal import Actors
 package import Log
 
-/// Imports one exported snapshot. Pass the export's bytes to ``add(_:)`` in order, and then call ``finish()``.
+/// Puts a snapshot (the saved state of all views) back from the file that an export has made, for when the snapshot's
+/// own files are lost or damaged. `dataprism snapshot import` uses it. Pass the export's bytes to ``add(_:)`` in order,
+/// and then call ``finish()``.
 ///
 /// Nothing changes until the whole export has been checked, including that it was made from this log's records. The
 /// node need not be running, so an import can also repair a log on which no node can start.

@@ -3,8 +3,9 @@ internal import Cluster
 internal import Log
 internal import Logging
 
-/// Shortens recoveries when snapshots are in a bucket. After each new snapshot, ``run()`` downloads the parts that this
-/// node would need if any one other node failed.
+/// When a node fails, the other nodes take over its share of the keys, and load the state for these keys from the
+/// newest snapshot. If snapshots are in a bucket, that download prolongs the recovery. So after each new snapshot,
+/// ``run()`` downloads in advance the parts that this node would need if any one other node failed.
 @NodeActor struct SnapshotPrefetch {
     let context: NodeContext
     let control: ControlLog
@@ -80,8 +81,8 @@ internal import Logging
         }
     }
 
-    /// For each vnode, whether this node has it, or gets it when one other node fails. All are false for a node that is
-    /// alone.
+    /// For each vnode (a fixed share of all keys), whether this node has it, or gets it when one other node fails. All
+    /// are false for a node that is alone.
     private var possibleVNodes: [Bool] {
         let cluster: ClusterState = control.state.cluster
         var vnodes: [Bool] = Array(repeating: false, count: cluster.vnodeCount)

@@ -5,7 +5,9 @@ package import Log
 internal import Logging
 
 // Manages the life of snapshots on a node: writing them, choosing one to start from, and deleting old ones. A snapshot
-// saves the state of all operators at one epoch, so that a recovery need not replay the whole log.
+// saves the state of all operators at one epoch (numbered step of the pipeline), so that a recovery need not replay the
+// whole log. The driver is the node that commits the epochs. A generation is one assignment of work to the nodes, and
+// each new generation begins by restoring state.
 
 /// One snapshot, as it is listed for administrators.
 package struct SnapshotLine: Sendable, Hashable, Codable {

@@ -1,4 +1,5 @@
-/// Computes the share of the last seconds in which each worker's thread was working, from its total busy time.
+/// Computes how busy each worker's thread is, for the status: the share of the last ten seconds in which it was
+/// working. The threads count only their total busy time, so this type keeps earlier readings to compare with.
 ///
 /// Several callers may ask at any time. One call never shortens the period that another call's answer covers.
 struct BusyMeter {

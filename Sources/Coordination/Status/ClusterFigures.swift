@@ -1,7 +1,12 @@
 package import Actors
 package import Log
 
-/// What this node itself knows about its cluster, for metrics.
+/// The numbers about the cluster that a node exports as metrics. They are the node's own view, and `Reports.figures()`
+/// collects them without asking other nodes.
+///
+/// The coordinator is the node that assigns the work, and `term` numbers its periods in office. A generation is one
+/// assignment of work, and a vnode is a fixed share of all keys. The control log is the shared record of the cluster's
+/// decisions.
 package struct ClusterFigures: Sendable {
     package var term: Term = 0
     package var generation: Generation = 0
@@ -17,8 +22,9 @@ package struct ClusterFigures: Sendable {
     package var membership: [(event: String, count: Int)] = []
     package var health = 0
     package var exchange = ExchangeCounts()
-    /// How many microseconds the newest generation took to cover the log. nil if another node drives it.
+    /// How many microseconds the newest generation took to catch up with the log. This is nil except on the node that
+    /// commits the pipeline's steps.
     package var recovery: Int64?
-    /// Tables of state that new generations took over in memory.
+    /// How many tables of operator state new generations took over in memory.
     package var tablesKept = 0
 }

@@ -1,6 +1,12 @@
 package import Log
 
-/// The cluster as one node sees it: from the control log, its membership and the committed epoch.
+/// The answer to an administrator who asks about the cluster: which nodes it has, whether they are alive, which of them
+/// is the coordinator, and how the work is spread. It is the view of the one node that answers, and `Reports.cluster()`
+/// builds it.
+///
+/// A generation is one assignment of work to the nodes, a vnode is a fixed share of all keys, and an epoch is one
+/// numbered step of the pipeline. The control version says how far a node has read the shared log of the cluster's
+/// decisions.
 package struct ClusterStatus: Sendable, Hashable, Codable {
     package var id: String?
     /// The node that answers.

@@ -3,7 +3,9 @@ internal import Cluster
 internal import Log
 internal import Synchronization
 
-/// A node's answer when it is asked for its report.
+/// The outcome of asking one node for its ``NodeReport``: the report or the error, and how far the node's clock is off.
+/// To show the status of a cluster, a node asks all others at once with `reports(of:)` below. The time limit is short,
+/// so that a frozen node cannot block the status.
 struct MemberReport: Sendable {
     /// The node that was asked, or nil without a cluster.
     var node: NodeID?

@@ -1,4 +1,5 @@
-/// Computes the rates of epochs and records over the last few seconds. Times are nanoseconds of a monotonic clock.
+/// Computes how many epochs (numbered steps of the pipeline) and records were committed per second over the last five
+/// seconds, for the status. ``Throughput`` records each commit here. Times are nanoseconds of a monotonic clock.
 struct Meter: Sendable {
     private struct Sample {
         var second: Int64

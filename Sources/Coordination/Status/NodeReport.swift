@@ -1,6 +1,13 @@
 package import Actors
 package import Log
 
+// The data behind the administrator's lists of workers, connectors, progress and lag. Each node describes itself in a
+// `NodeReport`. The node that the administrator asks collects these reports, and `Reports` turns them into the
+// `...Line` values below, each of which is one row of a list.
+//
+// An epoch is one numbered step of the pipeline, and its frontier is the offsets up to which it has read. The driver is
+// the node that commits the epochs. A generation is one assignment of work to the nodes.
+
 /// A node's report about itself. The node that an administrator asks collects one from each member.
 package struct NodeReport: Sendable, Hashable, Codable {
     /// A worker in the generation that the node takes part in.

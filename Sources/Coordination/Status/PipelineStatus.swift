@@ -1,7 +1,11 @@
 package import Actors
 package import Log
 
-/// A node's report about the pipeline. Its JSON is the answer of the admin interface.
+/// Everything that `dataprism status` shows about a running pipeline: its progress, views, sources, sinks, memory and
+/// warnings. ``Reports`` builds it, and its JSON is the answer of the admin interface.
+///
+/// An epoch is one numbered step of the pipeline, and its frontier is the offsets up to which it has read. Fields are
+/// optional where a node of an earlier build (software version) does not send them.
 package struct PipelineStatus: Sendable, Hashable, Codable {
     package var phase: Phase
     package var isReady: Bool { phase == .ready }

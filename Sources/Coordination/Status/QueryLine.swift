@@ -1,4 +1,5 @@
-/// A query that runs on a node.
+/// One row of the list of the queries that are running on a node, with which a user can find slow or large queries. It
+/// also hides the statement's text from clients who may not see it.
 package struct QueryLine: Hashable, Sendable, Codable {
     package var id: Int
     package var statement: String

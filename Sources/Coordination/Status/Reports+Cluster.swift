@@ -3,7 +3,9 @@ internal import Cluster
 internal import Dataflow
 internal import Log
 
-// Builds the `ClusterStatus` and the cluster's metrics for administrators, from the control log and from gossip.
+// Builds the `ClusterStatus` and the cluster's metrics for administrators: which nodes exist, whether they are alive,
+// and how much work each has. The facts come from the control log (the shared record of the cluster's decisions) and
+// from gossip (the messages with which the nodes watch each other), so no other node need be asked.
 
 extension Reports {
     func cluster() -> ClusterStatus {

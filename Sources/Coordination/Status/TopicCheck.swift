@@ -2,8 +2,11 @@ internal import Actors
 internal import Dataflow
 internal import Log
 
-/// A job that checks whether the settings of the log's topics in Kafka endanger their records. While they do, the job
-/// fails, and so appears as held up among the status's warnings.
+/// When Dataprism's log is in Kafka, the settings of a topic there can endanger its records. This background job checks
+/// the settings once a minute. While they are dangerous, the job fails, and so appears among the status's warnings.
+///
+/// The extension below guards against the opposite danger, that Dataprism deletes another system's records. It deletes
+/// only from topics that it has created, or that an administrator has told it to adopt.
 @NodeActor struct TopicCheck: Job {
     nonisolated static let job: String = "topic check"
 

@@ -2,8 +2,12 @@ package import Actors
 package import Dataflow
 package import Log
 
-// The interface through which live queries follow the changes of relations from one committed epoch to the next. Most
-// calls are forwarded to `Subscriptions`.
+// A client can subscribe to a query, and then gets each change of its result. This file is the interface through which
+// such live queries follow the changes of tables and views from one committed epoch (numbered step of the pipeline) to
+// the next. Most calls are forwarded to `Subscriptions`.
+//
+// Shards, the workers' stores of rows, remember only recent epochs. A pin makes them keep an epoch, and a replay
+// computes a forgotten epoch again from the log.
 
 /// What a live query gets for each step: a committed epoch, and how its relations have changed up to that epoch.
 package struct EpochChanges: Sendable {

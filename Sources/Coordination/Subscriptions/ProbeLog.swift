@@ -1,7 +1,9 @@
 package import Dataflow
 internal import Synchronization
 
-/// Records which rows one run of a query asks the shards for (its probes).
+/// A live query is one whose subscriber gets each change of its result. Running it again after every change of its
+/// views would be wasteful. So this type records the "probes" of one run: which rows the query asked the workers for,
+/// such as the rows with one key.
 ///
 /// The query's answer depends only on these reads. So a live query need not run again until a row that matches a probe
 /// is added or removed. Set ``current`` around the run, and then call ``probes(of:)``.

@@ -3,7 +3,12 @@ internal import Binary
 internal import Dataflow
 package import Log
 
-/// Writes and reads the tokens of one view's subscriptions: `s3.EPOCH.CLOCK.OFFSETS.SUM`. They need nothing that a node keeps.
+/// A client that subscribes to a view's changes gets a token with them. After a lost connection, it passes its last
+/// token to any node, and resumes where it stopped. This type writes and parses the tokens of one view. A token
+/// describes its position in the log by itself, so no node has to remember the subscriber.
+///
+/// The format is `s3.EPOCH.CLOCK.OFFSETS.SUM`: the number of the pipeline's step, the pipeline's time, the offsets that
+/// were read, and a checksum.
 ///
 /// The offsets are those of the clock and of the view's partitions, in order and without names. If they do not fit, `_`
 /// and a hash take their place, and the epoch's record has them.
@@ -42,7 +47,8 @@ package struct ResumeTokens: Sendable {
         return signed("\(Self.format).\(part.epoch).\(part.clock.map { String($0) } ?? "").\(offsets)")
     }
 
-    /// The epoch of a token, and whether the view has had no input between that and `now`. nil unless it is a token of this view.
+    /// Returns the epoch of a token, and whether the view has had no input between that epoch and `now`. Returns nil
+    /// unless it is a token of this view.
     package func place(of token: String, now: LogPosition) -> (epoch: Epoch, isCurrent: Bool)? {
         let part: LogPosition = lineage.part(of: now)
         switch read(token) {

@@ -3,10 +3,12 @@ internal import Dataflow
 internal import Log
 internal import Synchronization
 
-/// Supplies live queries with the changes of relations from one committed epoch to the next.
+/// Supplies live queries, whose clients get each change of the result, with the changes of tables and views from one
+/// committed epoch (numbered step of the pipeline) to the next.
 ///
 /// A subscriber first calls ``prepareToFollow(_:after:timeout:)``. Each time `signal` is notified, it calls
-/// ``changes(of:after:upTo:)`` with the pin from its last call. It gets the net changes since then, and a new pin.
+/// ``changes(of:after:upTo:)`` with the pin from its last call. A pin names an epoch, and keeps the workers from
+/// forgetting it. The subscriber gets the net changes since then, and a new pin.
 ///
 /// This type keeps no queue of changes. The workers' shards keep them for as long as an epoch is pinned. If they are
 /// gone, the result says `unknown`, and the subscriber must read the rows again.
@@ -193,8 +195,8 @@ internal import Synchronization
     private func tokens(of relation: Relation) -> ResumeTokens {
         if knownTokens.catalogVersion != state.catalogVersion { knownTokens = (state.catalogVersion, [:]) }
         if let known: ResumeTokens = knownTokens.byRelation[relation.id] { return known }
-        // A version that a release has dropped serves until the switch takes effect. Its successor reads the same
-        // topics.
+        // A version of a view that a deployment has dropped serves until the switch takes effect. Its successor reads
+        // the same topics.
         let made = ResumeTokens(for: relation, like: state.catalog[named: relation.name]?.id, state)
         knownTokens.byRelation[relation.id] = made
         return made

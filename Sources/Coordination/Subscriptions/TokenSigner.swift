@@ -2,10 +2,12 @@ internal import Cluster
 internal import Dataflow
 internal import Log
 
-/// Signs the resume tokens of one user's subscriptions.
+/// Signs the resume tokens of one user's subscriptions. A resume token names the point up to which a client has
+/// received a query's changes, so that it can continue there after a lost connection.
 ///
 /// When a subscription resumes, the node retracts the rows that the client had at its token, and thereby shows them.
-/// The signature proves that a node gave this token to this user, who therefore could read these rows then.
+/// With a forged token, a user could see rows from before it had the right to read them. The signature proves that a
+/// node gave this token to this user, who therefore could read these rows then.
 package struct TokenSigner: Sendable {
     /// Names the user and the role of its session. A later user with the same name has another text.
     package let holder: String

@@ -2,8 +2,12 @@ internal import Actors
 internal import Dataflow
 internal import Log
 
-/// Compares a source or a sink with its remote side: the other system's table that the source copies or the sink
-/// writes. Both sides keep changing meanwhile, so only differences that persist count. See decision 71.
+/// Finds out whether a source or a sink still has the same rows as its remote side: the other system's table that the
+/// source copies or the sink writes. `VERIFY` asks for such a comparison, and can have the differences repaired. The
+/// job `Comparison` also compares one relation after another in the background.
+///
+/// Both sides keep changing meanwhile. So the comparison lets the copy catch up with its original several times, and
+/// only differences that persist count.
 extension NodeRuntime {
     /// A key counts as different if its rows on both sides stay unchanged for this many rounds. The copy catches up in
     /// each round.
@@ -111,7 +115,8 @@ extension NodeRuntime {
             var different: Differences = try await compare(relation, keeper, with: other, &found)
             let first: Verification = found
             for _ in 0..<Self.repairsMax where repairs && !different.rows.isEmpty {
-                // Single rows cannot be numbered, and lack the columns of a release's other version.
+                // The source reads everything again if single rows cannot repair it. They cannot be numbered, and while
+                // a change of the table is being deployed, they lack the columns of the table's other version.
                 let resets: Bool =
                     member.map { table in
                         connectors.copiesTables(table.schema)

@@ -1,8 +1,9 @@
 internal import Dataflow
 package import Log
 
-/// The result of comparing the rows that a view serves with rows that were computed anew. It also serves for comparing
-/// a source or a sink with its remote side.
+/// The result of `VERIFY`, which looks for wrong rows: whether the rows that queries get from a view equal rows that
+/// were computed anew from the log, and if not, which keys differ. It also holds the result of comparing a source or a
+/// sink with the table in the other system.
 package struct Verification: Sendable, Hashable, Codable {
     package enum Result: String, Sendable, Codable {
         case running, equal, differs

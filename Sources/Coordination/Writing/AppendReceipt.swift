@@ -2,6 +2,12 @@ package import Actors
 package import Dataflow
 package import Log
 
+// What a client learns after it has sent records to a table: the partition and offset of each record, and a token with
+// which a later query can wait for them. `Appends` returns this as an `AppendReceipt`.
+//
+// `RecordOffsets` works out the offsets from the log's result. `AppendAnswer` encodes them for storage with the
+// request's idempotency key, so that a client that retries gets the same answer.
+
 /// The result of an append: where each record is.
 package struct AppendReceipt: Sendable, Equatable {
     /// The partition and offset of each record of the request, in order.
@@ -18,8 +24,8 @@ package struct AppendReceipt: Sendable, Equatable {
     package var parsed: ParsedPush?
     /// The records as the log has them, if a ``PushValidator`` has refused some. Otherwise nil.
     package var screened: RecordSet?
-    /// The tables that served when the records were appended. A push may have waited for a switch, so these can be
-    /// other versions than those with which it began.
+    /// The versions of the topic's tables that were in use when the records were appended. A request may have waited
+    /// while a change was deployed, so these can be other versions than those with which it began.
     package var tables: [TableSchema] = []
 
     package struct Location: Sendable, Hashable, BitwiseCopyable {

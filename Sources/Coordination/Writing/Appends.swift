@@ -24,7 +24,8 @@ package struct AppendKey: Sendable, Equatable {
 package struct AppendRequest: Sendable {
     /// The number of the request's records.
     package var count: Int
-    /// The origin that the sender has named, if any.
+    /// The origin that the sender has named, if any. An origin is a named stream of records, such as one device's,
+    /// within which lateness is judged.
     package var origin: Origin?
 
     package init(count: Int, origin: Origin? = nil) { (self.count, self.origin) = (count, origin) }

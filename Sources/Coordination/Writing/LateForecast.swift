@@ -4,8 +4,9 @@ internal import Log
 internal import Reading
 internal import Synchronization
 
-/// Predicts whether records that were just appended will be late, so that their sender can be told without waiting for
-/// the workers.
+/// A table refuses a record as late if its event time is too far behind the times of earlier records. The workers
+/// decide that only after the append has been answered. This type predicts their decision, so that the sender can be
+/// told at once which of its records are late.
 ///
 /// Call ``learn(_:_:_:)`` before an append, and ``judge(_:of:_:_:_:)`` after it. If the forecast knows all earlier
 /// records of a partition, from the workers' reports and this node's own appends, it decides exactly as the workers

@@ -6,8 +6,13 @@ internal import Logging
 package import Reading
 internal import Synchronization
 
-// The client side of transactions' write locks. The locks of a cluster are kept by its driver (the node that runs the
-// epochs), so a transaction on any node holds a `TableLock`, and `LockClient` sends its requests to the driver.
+// Transactions that write to the same table take turns, by locking the table's topic in the log. The locks of a cluster
+// are kept by one node, the driver. A transaction on any node holds a `TableLock`, and `LockClient` sends its requests
+// to the driver.
+//
+// `LockClient` also carries a transaction's other requests to other nodes: for the numbers of serial columns, for a
+// table's event times, to wait until all nodes show a commit, and to hold back "pushes". Pushes are records that
+// clients send over HTTP. They take no locks, and wait at a topic's gate (`PushGates`) instead.
 
 /// The write locks of one transaction. While a transaction has a topic's lock, no other transaction changes the topic.
 ///
@@ -234,7 +239,7 @@ package final class TableLock: Sendable {
         guard await served.gate.wait(for: served.relevant(frontier), atMost: Self.reachTime) else { return false }
         return relations.allSatisfy { id in
             guard let relation: Relation = control.state.catalog[id] else { return true }
-            // A release's version has its rows before queries know it by its name.
+            // A new version of a view has its rows before queries know it by its name.
             return served.serving?.isActive(id) == true
                 && (relation.inactive != nil || !served.catalog.standsBy(id))
         }
@@ -451,8 +456,8 @@ extension NodeRuntime {
     /// Ends a push that has entered the topic's gate. `end` covers the appended records, and is nil if there are none.
     package nonisolated func leaveGate(of topic: String, at end: Frontier?) { lockClient.gates.leave(topic, at: end) }
 
-    /// For each partition of a table, what the records that the workers have read say about its event times.
-    /// The list is empty if the driver runs the previous release, which cannot be asked.
+    /// For each partition of a table, what the records that the workers have read say about its event times. The list
+    /// is empty if the driver runs the previous software version, which cannot be asked.
     package func origins(of table: RelationID) async throws(CoordinationError) -> [Origins] {
         try await lockClient.origins(of: table)
     }

@@ -3,8 +3,9 @@ internal import Cluster
 internal import Dataflow
 internal import Log
 
-/// Grants the write locks of transactions, and appends what their holders commit. It is active only on the driver (the
-/// node that drives the epochs), where ``LockClient`` passes it the requests of all nodes.
+/// Transactions that write to the same table must take turns, on whichever nodes they run. So each locks the table's
+/// topic here, and this type also appends the records that a lock's holder commits. It is active on only one node, the
+/// driver (which also commits the pipeline's steps), where ``LockClient`` passes it the requests of all nodes.
 ///
 /// A ``LockTable`` decides who gets a lock. Locks are kept only in memory, so they are lost when the driver changes.
 ///
