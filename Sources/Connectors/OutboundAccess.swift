@@ -1,7 +1,9 @@
 package import Actors
 
-/// Bundles what connectors may use outside the node: secrets, and the servers that the node's settings allow.
-/// Connectors resolve host names through this type, so that a statement cannot make the node reach a forbidden address.
+/// Gives connectors their access to the outside: secrets, and the servers that the node's operator allows.
+///
+/// Anybody who may create a source or sink can name any host in SQL, including an internal one. So connectors resolve
+/// host names through this type, which returns only the addresses that the node's settings (`--post-to`) permit.
 package struct OutboundAccess: Sendable {
     package let secrets: Secrets
     package let targets: PostTargets

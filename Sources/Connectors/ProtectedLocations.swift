@@ -31,7 +31,7 @@ package final class ProtectedLocations: Sendable, Equatable {
     private let catalog: Mutex<Catalog?> = Mutex(nil)
     private let clusterID: Mutex<String?> = Mutex(nil)
 
-    /// - Parameter places: paths, and addresses of buckets.
+    /// Makes the list. `places` has both paths and addresses of buckets.
     package init(_ places: [String], variables: Set<String>, log: LogLocation) {
         paths = places.filter { !$0.hasPrefix("s3://") }
         buckets = places.filter { $0.hasPrefix("s3://") }.map {

@@ -10,7 +10,7 @@ package struct Secrets: Sendable {
     /// The size limit of a secret's file.
     private static let bytesMax = 65_536
 
-    /// - Parameter folders: what sources may read files of.
+    /// Makes a reader that opens files only where `folders` lets sources read.
     package init(folders: FileFolders) { self.folders = folders }
 
     var own: ProtectedLocations? { folders.own }

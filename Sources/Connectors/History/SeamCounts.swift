@@ -1,7 +1,11 @@
 internal import Dataflow
 
-/// Counts, for each second, the records that a source's history files have near the *seam*: the event time at which the
-/// live input takes over. The live input's records are then subtracted, and any count that is left is a gap.
+/// Detects records that would be lost where a source passes from its history files to its live input.
+///
+/// A source can load old records from files, and newer records from a live input such as Kafka. The *seam* is the event
+/// time at which the live input takes over. If the live input has already deleted some records after the seam, nobody
+/// delivers them. So this type counts, for each second near the seam, the records that the files have. The live input's
+/// records are then subtracted, and any count that is left is a gap.
 ///
 /// Counts show a gap that the live input's first time would not, such as one partition whose oldest records are
 /// deleted.
@@ -18,13 +22,13 @@ struct SeamCounts: Sendable {
 
     var isEmpty: Bool { counts.isEmpty }
 
-    /// The first and the last time for which records are lacking.
+    /// The first and the last time for which the files have records that the live input lacks.
     var lacking: ClosedRange<Int64>? {
         guard let first: Int64 = counts.keys.min(), let last: Int64 = counts.keys.max() else { return nil }
         return first...last + (unit - 1)
     }
 
-    /// Counts a record of the files, if it is among the times that matter. These times may move from call to call.
+    /// Counts a record of the files, if its time is within `times`. That range may move from call to call.
     mutating func add(_ time: Int64, within times: ClosedRange<Int64>) {
         while unit > Timestamp.microsecondsPerSecond, !time.isMultiple(of: unit) {
             unit = Self.units.first { $0 < unit } ?? unit

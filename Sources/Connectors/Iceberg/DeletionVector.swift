@@ -12,11 +12,11 @@ struct DeletionVector {
     private static let magic: Int = 0x6439_D3D1
     /// How a bitmap begins if it has no runs, and if it has some.
     private static let cookies: (plain: Int, runs: Int) = (12346, 12347)
-    /// A container with more positions has a bit for each.
+    /// A container with more positions than this is stored as a bitmap, and not as a list.
     private static let listMax: Int = 4096
     private static let damage: LakeError = LakeError(.lasting, "a deletion vector in it is damaged")
 
-    /// - Parameter count: how many positions its manifest says.
+    /// Decodes `bytes`. `count` is the number of positions that the table's manifest gives for the vector.
     init(_ bytes: [UInt8], count: Int) throws {
         (rest, self.count) = (bytes.dropFirst(4).dropLast(4), count)
         let sum: UInt = rest.withUnsafeBufferPointer { crc32(0, $0.baseAddress, UInt32($0.count)) }

@@ -1,8 +1,12 @@
 package import Actors
 package import Lake
 
-/// Stores the log's archive (the long-term copy of its records) in a folder or a bucket. Each topic's files are
-/// published as one Iceberg table, so that other engines can query them.
+/// Keeps a table's old records as an Iceberg table in a folder or a bucket, so that other engines can query them.
+///
+/// The *archive* is the long-term copy of the records in Dataprism's log. It consists of *segments*: Parquet files that
+/// each hold a range of offsets of one partition. The archive's code writes the segments through ``files``. This type
+/// maintains the Iceberg metadata that lists them, with one Iceberg table for each topic (a table's part of the log):
+/// it commits added, merged and removed segments, and expires old snapshots.
 package struct IcebergArchive: ArchiveLocation {
     package var home: String = ""
     package let files: any FileStore
@@ -70,7 +74,8 @@ package struct IcebergArchive: ArchiveLocation {
             return Set(try needed.map(store.name).filter { $0.hasPrefix("data/") })
         }
 
-        /// The part of a change in which files take the place of others with the same records.
+        /// Returns the part of a change in which new files replace old files with the same records. That part is
+        /// committed as a compaction.
         private func merges(
             of old: some Sequence<IcebergFile>, into new: [(segment: ArchiveSegment, file: IcebergFile)]
         )

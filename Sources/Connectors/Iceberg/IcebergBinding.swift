@@ -1,8 +1,11 @@
 internal import Dataflow
 
-/// Tracks how the fields of an Iceberg table relate to the columns of the source that reads it ("our" columns). With
-/// this state the source notices fields that were added, dropped, replaced or retyped, and whether it must copy the
-/// table again. This is a stored format.
+/// Notices when the schema of an Iceberg table changes under the source that reads it.
+///
+/// The table's writer may add, drop or retype a field, or replace it by another field of the same name. This type
+/// remembers which of Iceberg's field ids the source's columns ("our" columns) were read from. ``IcebergSource`` uses
+/// it to list such changes, and to learn whether the records that it has copied hold a wrong field's values, so that it
+/// must copy the table again. It is saved in the source's position, so this is a stored format.
 struct IcebergBinding: Equatable, Codable {
     /// The number of each field, by its name in the last schema that the source has gone on with.
     private var seen: [String: Int] = [:]
@@ -11,9 +14,10 @@ struct IcebergBinding: Equatable, Codable {
     /// The field that each name in the records stands for.
     private var logged: [String: Int] = [:]
 
-    /// Compares the table's fields with our columns. It takes the changes that a release has accepted.
+    /// Returns how the table's fields differ from our columns. If a release (a deployed change of the pipeline's SQL)
+    /// has accepted that a field was replaced, the column is bound to the new field instead.
     ///
-    /// - Parameter ids: the field of each of our columns.
+    /// - Parameter ids: the field id of each of our columns.
     mutating func follow(_ fields: [JSON], for schema: TableSchema, _ ids: inout [String: Int]) -> [SchemaChange] {
         var changes: [SchemaChange] = []
         var taken: Set<Int?> = []
@@ -57,11 +61,12 @@ struct IcebergBinding: Equatable, Codable {
             + (schema.use?.follows == true ? others : []).map { SchemaChange(.added, Self.column($0, as: nil)) }
     }
 
-    /// Stands for the field of a declined column, whose values the records lack.
+    /// The id that is noted for a declined column: a field that the user has chosen not to copy, so that the records
+    /// lack its values.
     private static let declinedID: Int = -1
 
-    /// Call it before records are written with these fields. Returns whether earlier ones have the values of another
-    /// field under the name of one of our columns, so that the table must be copied again.
+    /// Notes the fields with which records are about to be written. Returns whether earlier records have the values of
+    /// another field under the name of one of our columns, so that the table must be copied again.
     mutating func log(_ fields: [String: JSON], for schema: TableSchema) -> Bool {
         let numbers: [String: Int] = fields.compactMapValues { $0["id"].integer }
         let isStale: Bool = schema.received.columns.contains {

@@ -15,7 +15,7 @@ protocol IcebergCatalog: AnyObject {
     /// - Parameter updates: the updates, in the form of Iceberg's REST protocol.
     func commit(_ updates: [JSON], on base: JSON) async throws -> JSON
 
-    /// Where a table with this location may have files.
+    /// Returns the store in which a table with this location may have files.
     func files(at location: String) async throws -> any FileStore
 }
 

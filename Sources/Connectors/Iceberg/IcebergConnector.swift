@@ -177,8 +177,8 @@ struct IcebergAccess: Sendable {
         return FolderCatalog(try await files(or: ""), writes: writes)
     }
 
-    /// The place that the statement names. A catalog alone can name only a bucket, because files need a right of their
-    /// own.
+    /// Returns the store for the folder or bucket that the statement names, or else for the catalog's `location`. That
+    /// location must be in a bucket, because access to the node's own files needs a separate right.
     func files(or location: String, vended: [String: String] = [:]) async throws -> any FileStore {
         if let folder: String = options.text("folder") { return FolderStore(folder, in: folders) }
         var given: [String: String] = ["path": options.text("path") ?? location]

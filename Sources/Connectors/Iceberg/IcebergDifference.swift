@@ -3,13 +3,14 @@ internal import Lake
 /// Computes the rows that were removed and added between two snapshots of an Iceberg table, whichever kind of deletes
 /// the table's writers use. ``IcebergSource`` appends this difference to the log for each new snapshot.
 final class IcebergDifference {
-    /// Rows of one file. Of an equality delete file, they are keys that go.
+    /// Some rows of one file that are added or removed. For an equality delete file, the rows are keys to remove.
     struct Part {
         let file: IcebergFile
         let isRemoved: Bool
         /// Whether both snapshots have the file.
         var stays: Bool = false
-        /// Whether they are the rows that stay, and have the key of one that went. Iceberg does not keep keys unique.
+        /// Whether these rows remain in the table, but share their key with a removed row. Iceberg does not keep keys
+        /// unique, and the source removes by key, so it must add these rows again.
         var restores: Bool = false
     }
 
@@ -35,7 +36,7 @@ final class IcebergDifference {
 
     private let key: [Int]
     private let deletesMax: Int
-    /// The keys that go and do not come again. nil until they are needed.
+    /// The keys that the new snapshot removes and does not add again. nil until they are needed.
     private var lostKeys: Set<RowHash>?
 
     /// Whether a snapshot is an append or a compaction. Some writers give these labels to other snapshots too, so the
@@ -58,6 +59,8 @@ final class IcebergDifference {
             ? rows[1] <= rows[0] : rows[1] == rows[0] && new.allSatisfy { $0.content == .data }
     }
 
+    /// Lists the parts that lead from the snapshot `done` to `next`. If `done` is nil, all rows of `next` are added.
+    ///
     /// - Parameter key: the ids of the fields that tell rows apart, if any do.
     init(from done: Int?, to next: JSON?, of table: IcebergTable, key: Set<Int>, deletesMax: Int) async throws {
         self.table = table
@@ -75,7 +78,7 @@ final class IcebergDifference {
         sides = [try await side(old, deletesMax), try await side(new, deletesMax)]
         let paths: [Set<String>] = [Set(old.map(\.path)), Set(new.map(\.path))]
         let newest: Int = old.last { $0.content == .data }?.sequence ?? .max
-        // By partition, the data files below a sequence number may have other rows now.
+        // For each partition, the sequence number below which changed equality deletes may affect data files.
         var changed: [IcebergFile.Partition?: Int] = [:]
         for file in old + new where file.content == .equalityDeletes && !paths.allSatisfy({ $0.contains(file.path) }) {
             // An upsert names its keys, so no data file has to be searched for them.
@@ -195,7 +198,7 @@ final class IcebergDifference {
         return found.sorted()
     }
 
-    /// Passes on the values of some fields, and the position of the first.
+    /// Calls `body` for each row group, with the rows' values in the fields `ids`, and the position of its first row.
     private func forEachGroup(of file: IcebergFile, _ ids: [Int], _ body: ([RowHash], Int) -> Void) async throws {
         let footer: ParquetFooter = try await table.footer(of: file)
         let fields: [(place: Int?, value: String)] = try ids.map { id in

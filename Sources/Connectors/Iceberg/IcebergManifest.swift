@@ -29,7 +29,8 @@ struct IcebergFile: Sendable {
     var partition: Partition = Partition()
     /// The fields that its equality deletes compare.
     var equalityIDs: [Int] = []
-    /// If it is a deletion vector. One file may have several.
+    /// For a deletion vector: the data file that it applies to, and its bytes in this file, which may hold several
+    /// vectors.
     var vector: (dataFile: String, bytes: Range<Int>)?
 
     /// Returns false if the two files' bounds show that no two of their rows agree in these fields.
@@ -81,7 +82,7 @@ struct IcebergManifest: Sendable {
         IcebergManifest(path: path, numbers: numberFields.map { $0.name == "partition_spec_id" ? spec : 0 })
     }
 
-    /// Whether this snapshot has written it, and has deleted files or added deletes with it.
+    /// Whether `snapshot` has written this manifest, and has deleted files or added delete files with it.
     func removesRows(in snapshot: Int?) -> Bool {
         numbers[5] == snapshot && (numbers[8] > 0 || numbers[2] != 0 && numbers[6] > 0)
     }
@@ -251,6 +252,8 @@ struct IcebergManifest: Sendable {
         return try packed(records, listSchema, ["snapshot-id": "\(snapshot)", "sequence-number": "\(sequence)"])
     }
 
+    /// Encodes a new manifest. Returns its entry for the manifest list, and the file's bytes.
+    ///
     /// - Parameter entries: only data files, or only delete files.
     static func make(
         _ entries: [(status: Status, file: IcebergFile)], at path: String, snapshot: Int, sequence: Int,
@@ -270,7 +273,7 @@ struct IcebergManifest: Sendable {
             for text in [file.path, file.format] { bytes.append(counted: text.utf8) }
             bytes += try spec.written(file.partition).avro
             for number in [file.rows, file.bytes] { bytes.append(signed: number) }
-            // A bound of a file that goes may be a value that was erased.
+            // A deleted file gets no statistics, because one of its bounds may be a value that was erased.
             let own: FileStatistics = status == .deleted ? FileStatistics() : file.statistics
             for field in counts {
                 bytes.append(optional: own[keyPath: field.path]) { pair, bytes in

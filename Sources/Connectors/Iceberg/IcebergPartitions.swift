@@ -30,7 +30,8 @@ struct IcebergPartitions {
         return found
     }
 
-    /// A column may be missing, because the table outlives the sink's versions.
+    /// Checks that the transforms in `partition_by` suit the types of their columns. A column may be missing, because
+    /// the Iceberg table stays when a later version of the sink drops a column.
     static func check(_ options: [String: String], _ columns: [ColumnSchema], key _: [Int]) throws(OptionProblem) {
         do {
             for (_, words, name) in terms(of: options["partition_by"] ?? "") {

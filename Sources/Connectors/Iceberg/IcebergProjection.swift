@@ -17,8 +17,11 @@ struct IcebergProjection {
     /// The constant values, encoded as members of a row's JSON object.
     private var ending: [UInt8] = []
 
-    /// - Parameter fields: those of the table's schema, by the names that they get in rows.
-    /// - Parameter prefersFile: whether a column without an id comes before the partition's value.
+    /// Finds each wanted field in the file, in the file's partition values, or among the defaults.
+    ///
+    /// - Parameter fields: fields of the table's schema, by the names that they get in rows.
+    ///
+    /// - Parameter prefersFile: whether a column without an id takes precedence over the partition's value.
     init(
         _ fields: [String: JSON], in file: IcebergFile, _ footer: ParquetFooter, of table: IcebergTable,
         prefersFile: Bool = false
@@ -43,7 +46,7 @@ struct IcebergProjection {
         }
     }
 
-    /// Passes on the table's row for a line with the columns in ``names``.
+    /// Calls `body` with the complete, converted row for `line`, which is a JSON object with the columns in ``names``.
     func withRow<Value>(_ line: UnsafeRawBufferPointer, _ body: (UnsafeRawBufferPointer) throws -> Value) throws
         -> Value
     {
@@ -54,7 +57,7 @@ struct IcebergProjection {
             ? Array(line)
             : Self.rewriting(line) { number, member in
                 let value: [UInt8] = Array(member.value)
-                // The table refuses a value that is no jsonb.
+                // A value that is not valid jsonb stays as it is, and the source's table refuses it later.
                 return conversions[places[number]].flatMap { convert in
                     JSONB.reading(value) { Array(convert(JSON(json: $0)).sortedText.utf8) }
                 } ?? value
@@ -62,7 +65,8 @@ struct IcebergProjection {
         return try (ending.isEmpty ? row : row.dropLast() + ending).withUnsafeBytes(body)
     }
 
-    /// The row with other values. Those that are nil are left out.
+    /// Returns the JSON object `row` with each member's value replaced by the result of `value`. A nil result leaves
+    /// the member out.
     static func rewriting(_ row: UnsafeRawBufferPointer, _ value: (Int, JSONFields.Field) -> [UInt8]?) -> [UInt8] {
         var members = JSONFields()
         guard members.read(row) else { return Array(row) }
@@ -77,7 +81,7 @@ struct IcebergProjection {
         return bytes + "}".utf8
     }
 
-    /// The name of a type in this one whose values cannot be read.
+    /// Returns the name of a type within `type` whose values cannot be read, or nil if there is none.
     static func unsupported(in type: JSON) -> String? {
         if let name: String = type.string {
             return name == "unknown" || LakeField.column("", type: name) != nil ? nil : name
@@ -87,8 +91,8 @@ struct IcebergProjection {
         return parts.filter { $0 != .null }.compactMap(unsupported).first
     }
 
-    /// Files that were not written for Iceberg have no ids. The table's name mapping gives them, or else their names
-    /// count.
+    /// Finds the file's column for a field, by its id. Files that were not written for Iceberg have no ids. Then the
+    /// table's name mapping decides, or else the field's name.
     private static func find(_ field: JSON, among stored: [Stored], _ mapping: JSON) -> (
         place: Int, mapping: JSON
     )? {

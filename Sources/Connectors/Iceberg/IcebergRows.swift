@@ -2,8 +2,16 @@ internal import Actors
 internal import Dataflow
 internal import Lake
 
-/// Adds and removes the rows of an ``IcebergSink``'s table. A row that must be removed is found by reading the keys in
-/// the table's data files, so any other engine may rewrite these files.
+/// Applies a sink's inserts, updates and deletes to an Iceberg table. ``IcebergSink`` decides when a batch is
+/// committed, and this class turns the batch into data files and delete files.
+///
+/// Iceberg deletes a row by its file and position. Other engines may compact the table at any time, which moves rows,
+/// so no positions are saved. Instead, the class builds an index in memory from the keys in the current data files.
+///
+/// The class also compacts small files, and checks that the rows fit the table's schema. The table's *owner* (the
+/// people or engines that manage it outside Dataprism) may add columns. These columns stay, and a change that would
+/// lose their values is refused. A *mark* is a named value that a commit writes into the table's properties and into
+/// its snapshot's summary.
 final class IcebergRows {
     let table: IcebergTable
     private let sink: SinkDefinition
@@ -12,14 +20,15 @@ final class IcebergRows {
     private let rowsMax: Int
     /// The index of the rows in each data file. It stays empty as long as no row is removed.
     private var index: [String: FileRows] = [:]
-    /// The snapshot whose deletes the index has. nil while a commit is in doubt.
+    /// The id of the snapshot up to which `index` reflects deleted rows. nil while a commit's outcome is unknown.
     private var indexed: JSON?
 
     private static let group: (rows: Int, bytes: Int) = (1 << 17, 16 << 20)
     /// The mark that says how many rows the sink has left in the table.
     static let countName: String = "dataprism.rows"
-    /// The mark with the ids of the fields that a sink writes, and the property of a table whose key a sink has chosen.
+    /// The mark with the ids of the fields that a sink writes.
     private static let fieldsName: String = "dataprism.fields"
+    /// The table property that holds the ids of the key's fields, if a sink has chosen the table's key.
     static let keyName: String = "dataprism.key"
 
     init(_ table: IcebergTable, of sink: SinkDefinition, rowsMax: Int) {
@@ -27,7 +36,9 @@ final class IcebergRows {
         key = sink.key.isEmpty ? Array(sink.columns.indices) : sink.key
     }
 
-    /// - Parameter former: the sink's columns before this batch.
+    /// Returns the Iceberg fields for the sink's columns.
+    ///
+    /// - Parameter former: the sink's columns before this batch, from which renamed columns are recognised.
     func fields(keepingRows: Bool = true, former: [ColumnSchema] = []) throws -> [LakeField] {
         var renamed: [String: String] = [:]
         for (column, place) in zip(sink.columns, ColumnMap(from: former, to: sink.columns).places) {
@@ -38,7 +49,8 @@ final class IcebergRows {
             for: sink.columns, after: table.schema, lastID: last, keepsRows: keepingRows, renamed: renamed)
     }
 
-    /// The table's fields that no sink has written. Earlier releases wrote all.
+    /// The table's fields that no sink has written. Earlier versions of Dataprism wrote all fields and left no list of
+    /// them, so a table with only their row count has no such fields.
     private var ownersFields: [JSON] {
         let properties: JSON = table.metadata["properties"]
         guard properties[Self.fieldsName] != .null || properties[Self.countName] == .null else { return [] }
@@ -78,7 +90,7 @@ final class IcebergRows {
         .string("\(schema["identifier-field-ids"].elements.compactMap(\.integer).sorted())")
     }
 
-    /// Whether the key that a sink has given the table is not this one's.
+    /// Whether the table's key was chosen by a sink, and differs from this sink's key.
     private var hasStaleKey: Bool {
         let names: [String?] = table.schema["identifier-field-ids"].elements.map {
             table.field($0.integer ?? 0)["name"].string
@@ -142,15 +154,18 @@ final class IcebergRows {
         return found
     }
 
+    /// Commits a batch as one snapshot: delete files for the rows that it removes, and data files for the rows that it
+    /// adds. A sink's first batch replaces all rows of the table.
     func commit(_ batch: SinkBatch, marks: [String: JSON]) async throws {
         let files: [IcebergFile] = try await table.files(of: table.current)
         let hasNewInput: Bool = batch.record.from?.input != batch.record.to.input
         let shape: SinkShape? = sink.shapes.first { hasNewInput && $0.lastInput >= batch.record.from?.input ?? sink.id }
-        // With a key, a batch in new columns has all rows.
+        // If the sink has a key, the first batch after a change of its columns contains all rows, too.
         let isWhole: Bool =
             batch.record.from == nil
             || !sink.key.isEmpty && shape.map { $0.lastInput < batch.record.to.input ?? sink.id } == true
-        // A release that has changed no row had no batch. So the table itself says which columns it had.
+        // A deployed change of the sink's columns that changed no row has produced no batch. So the table's own schema
+        // must tell which of the sink's lists of columns was written last.
         let names: Set<String> = Set(table.schema["fields"].elements.compactMap { $0["name"].string }).subtracting(
             foreign.compactMap { $0["name"].string })
         let former: [ColumnSchema]? = (sink.shapes.map(\.columns) + [sink.columns]).last {
@@ -263,9 +278,9 @@ final class IcebergRows {
         return files
     }
 
-    /// Whether a release before 0.6.0 has written the data file. Its statistics have bounds, but do not count NULLs.
-    /// Another engine that deletes by a condition may then take all its rows to meet that condition, and drop the whole
-    /// file.
+    /// Whether a version of Dataprism before 0.6.0 has written the data file. Its statistics have bounds, but do not
+    /// count NULLs. Another engine that deletes by a condition may then take all its rows to meet that condition, and
+    /// drop the whole file.
     func hidesNulls(_ file: IcebergFile) -> Bool {
         file.content == .data && file.statistics.nulls.isEmpty && !file.statistics.lower.isEmpty
             && table.isOwn(file.path)

@@ -1,9 +1,12 @@
 internal import Dataflow
 internal import Lake
 
-/// Converts between the schemas in an Iceberg table's metadata and Dataprism's columns.
+/// Converts between the schemas in an Iceberg table's metadata (JSON) and Dataprism's columns. A source needs the
+/// columns for a table's fields. A sink needs a schema for its columns, in which existing fields keep their ids,
+/// because Iceberg finds the values in older files by these ids.
 enum IcebergSchema {
-    /// Fields that `former` has keep what its owner has said of them: comments, defaults, `required`, and the key.
+    /// Returns the schema with `fields`, followed by the `foreign` fields, which others have added to the table. A
+    /// field that the schema `former` has keeps its comment, defaults, `required`, and its part in the key.
     static func tree(_ fields: [LakeField], id: Int, after former: JSON = .null, besides foreign: [JSON] = [])
         -> JSON
     {

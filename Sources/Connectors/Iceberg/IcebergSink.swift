@@ -2,11 +2,12 @@ internal import Actors
 internal import Dataflow
 internal import Lake
 
-/// Writes each batch of a sink as one snapshot of an Iceberg table, exactly once.
+/// Writes each batch of a sink as one snapshot of an Iceberg table, exactly once. It also creates the table, refuses to
+/// overwrite rows that others have written, and expires old snapshots. ``IcebergRows`` writes the files.
 ///
-/// Each commit leaves a random mark in the table. The note that the log stores for a batch has the batch's own mark,
-/// and the mark of the batch before it. So a batch is committed only on top of its predecessor, whichever node tries it
-/// and however late.
+/// After a crash, the sink must find out whether its last commit has happened. So each commit leaves a random *mark* in
+/// the table's metadata. Before the commit, Dataprism's log stores a note with the batch's own mark and the mark of the
+/// batch before it. So a batch is committed only on top of its predecessor, whichever node tries it and however late.
 actor IcebergSink: SinkTarget {
     nonisolated let hasSchema: Bool = true
     private let sink: SinkDefinition
@@ -41,7 +42,8 @@ actor IcebergSink: SinkTarget {
         )
     }
 
-    /// A rollback of the table shows only in its snapshots, and another engine may have expired all of ours.
+    /// Returns the newest value of a mark. The snapshots come first, because only they show a rollback of the table.
+    /// The table's properties are the fallback, because another engine may have expired all of the sink's snapshots.
     private static func mark(_ name: String, of table: IcebergTable) -> String? {
         table.ancestors.compactMap { $0["summary"][name].string }.first ?? table.metadata["properties"][name].string
     }
@@ -121,7 +123,8 @@ actor IcebergSink: SinkTarget {
             if last == nil { try await own.checkReplacing(rows) }
             let hasArrived: Bool = try last.map { try own.hasArrived($0, in: rows.table) } ?? true
             own.expected = Self.mark(Self.markName, of: rows.table)
-            // A sink without new rows must correct the files of an earlier release, too.
+            // Files that an earlier version of Dataprism wrote without NULL counts are rewritten even if no new rows
+            // come.
             if last != nil, let mark: String = own.expected, try rows.fitsSchema(),
                 try await rows.table.files(of: rows.table.current).contains(where: rows.hidesNulls)
             {
@@ -131,7 +134,7 @@ actor IcebergSink: SinkTarget {
         }
     }
 
-    /// The first batch replaces all rows, in one commit.
+    /// Checks that the sink may take the table over, because its first batch replaces all rows in one commit.
     private func checkReplacing(_ rows: IcebergRows) async throws {
         let files: [IcebergFile] = try await rows.table.files(of: rows.table.current)
         guard files.isEmpty || sink.forgetsUpTo != nil || access.options.isOn(ConnectorOption.takeOver.name) else {

@@ -4,14 +4,17 @@ internal import Lake
 internal import Log
 internal import Reading
 
-/// The source that reads an Apache Iceberg table. It copies the table's current snapshot into the log, and then polls
-/// for new snapshots and appends the rows that each has added or removed.
+/// The source that reads an Apache Iceberg table. It copies the table's current snapshot into the log (Dataprism's
+/// durable store of records), and then polls for new snapshots and appends the rows that each has added or removed.
+///
+/// It also reports changes of the table's schema, copies the table again if it was replaced or unread snapshots have
+/// expired, and scans the table for `VERIFY`, which compares it with the copy.
 struct IcebergSource: SplitSource {
     /// How far the source has read the table. This is a stored format.
     private struct Position: Codable {
         /// The table's UUID.
         var table: String?
-        /// The snapshot that the log has whole, and the one that is being read.
+        /// The snapshot that is completely in the log, and the snapshot that is being read.
         var done, next: Int?
         /// Where the reading of `next` continues: the index of a ``Part``, and a row in that part's file.
         var part: Int = 0
@@ -32,7 +35,7 @@ struct IcebergSource: SplitSource {
     private let deletesMax: Int
 
     private static let split: String = "snapshot"
-    /// A snapshot with fewer bytes of records is one append, so no view sees half of it.
+    /// A snapshot with fewer bytes of records than this is appended at once, so that no view sees half of it.
     private static let batchBytes: Int = 16 << 20
 
     init(_ table: FedTable, _ access: IcebergAccess) throws(OptionError) {
@@ -81,7 +84,9 @@ struct IcebergSource: SplitSource {
         return binding.follow(fields, for: schema, &position.ids)
     }
 
-    /// Tells the driver what has changed. Returns false while the source must wait for a release.
+    /// Stores the changes of the table's schema among the source's positions, where the node that runs the pipeline
+    /// finds them. Returns false while the source must wait for a release (a deployed change of the pipeline's SQL)
+    /// that deals with them.
     private func followSchema(
         _ position: inout Position, _ told: inout [SchemaChange], of table: IcebergTable, _ task: SourceTask
     ) async throws -> Bool {
@@ -156,7 +161,8 @@ struct IcebergSource: SplitSource {
             SourceLag(
                 microseconds: next?["timestamp-ms"].integer.map { max(0, WallClock.microseconds &- Int64($0) &* 1000) })
         )
-        // Files are in no order. So each is an origin, and the watermark waits for the whole snapshot.
+        // Files are in no order of time. So each file is an origin (a sequence within which lateness is judged), and
+        // one more origin holds the watermark back until the whole snapshot is read.
         var batch: TaskBatch = TaskBatch()
         let (whole, held): (Origin, Range<Int>) = (
             Origin(name: Self.split), 0..<(parts.isEmpty ? 0 : fed.partitionCount)
@@ -222,8 +228,8 @@ struct IcebergSource: SplitSource {
         return side
     }
 
-    /// The table's fields, by the names that they get in records. Those without a column go there too, for later
-    /// versions.
+    /// The table's fields, by the names that they get in records. Fields for which the source has no column are
+    /// included, because a later version of the source may add the column.
     private func fields(of table: IcebergTable, _ ids: inout [String: Int]) throws -> [String: JSON] {
         var rest: [JSON] = table.schema["fields"].elements
         var found: [String: JSON] = [:]
@@ -254,7 +260,7 @@ struct IcebergSource: SplitSource {
         return found.merging(rest.map { ($0["name"].string ?? "", $0) }) { own, _ in own }
     }
 
-    /// A column that the source does not have must not make a row too large.
+    /// Calls `body` with `row`. A row over the size limit first loses the fields for which the source has no column.
     private func withinLimit(
         _ row: UnsafeRawBufferPointer, _ note: (String) -> Void, _ body: (UnsafeRawBufferPointer) -> Void
     ) {
@@ -267,7 +273,7 @@ struct IcebergSource: SplitSource {
         own.withUnsafeBytes(body)
     }
 
-    /// Passes on records, and the position behind them.
+    /// Calls `body` with successive sets of the part's records, and the row in the file at which reading continues.
     ///
     /// - Parameter positions: see ``IcebergDifference/positions(of:)``.
     private func forEachRecords(

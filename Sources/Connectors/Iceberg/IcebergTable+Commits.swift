@@ -14,24 +14,24 @@ extension IcebergTable {
         var isCompaction: Bool = false
         /// Values that are written into the table's properties and into the snapshot's summary.
         var marks: [String: JSON] = [:]
-        /// Fields of the table's owner, which stay although nothing is written to them.
+        /// Fields that somebody else has added to the table. They stay in the schema although nothing is written to
+        /// them.
         var foreign: [JSON] = []
-        /// Whether the table loses its identifier fields, and none stays required.
+        /// Whether the table loses its identifier fields. All its fields then become optional.
         var dropsKey: Bool = false
     }
 
     /// A manifest with fewer than `least` files is merged into the next snapshot's. No manifest gets more than `most`.
     private static let manifestFiles: (least: Int, most: Int) = (128, 1024)
 
-    /// Begins the names of the files that are written for this table. It is the random end of the table's id, because
-    /// tables can share a folder: one that was renamed, and a new one with its former name. Some stores take only names
-    /// that look like UUIDs.
+    /// The prefix of the names of the files that are written for this table: the last 8 digits of the table's UUID. It
+    /// is needed because tables can share a folder, such as a renamed table and a new table with its former name.
     private var ownPrefix: String { "\((metadata["table-uuid"].string ?? "").suffix(8).lowercased())-" }
 
     private var nextSequence: Int { (metadata["last-sequence-number"].integer ?? 0) &+ 1 }
 
     /// Returns a path for a file of the next snapshot. The name has that snapshot's sequence number, and no other
-    /// snapshot ever adds the file.
+    /// snapshot ever adds the file. The name is shaped like a UUID, because some stores take no other names.
     private func newPath(in folder: String, _ ending: String) -> String {
         func digits(_ number: Int, _ count: Int) -> Substring {
             String(number & (1 << 48 - 1) | 1 << 48, radix: 16).suffix(count)
@@ -213,12 +213,12 @@ extension IcebergTable {
                 )))
     }
 
-    /// Removes all other snapshots, except those of tags and branches, and deletes the files that only they have
-    /// needed. Returns the addresses of all that is still needed.
+    /// Removes the snapshots that are older than `kept`, except those of tags and branches, and deletes the files that
+    /// only the removed snapshots needed. Returns the addresses of all files that the remaining snapshots need.
     ///
-    /// - Parameters:
-    ///   - folders: it deletes nothing outside these folders of the table.
-    ///   - sweeps: whether it also looks for the files of commits that have failed.
+    /// - Parameter folders: the folders of the table outside of which nothing is deleted.
+    ///
+    /// - Parameter sweeps: whether it also looks for the files of commits that have failed.
     @discardableResult
     func expire(allBut kept: [JSON], in folders: [String], sweeps: Bool) async throws -> Set<String> {
         let others: [JSON] = metadata["refs"].members.flatMap {

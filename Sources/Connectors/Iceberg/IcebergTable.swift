@@ -10,7 +10,7 @@ final class IcebergTable {
     let catalog: any IcebergCatalog
     private(set) var store: any FileStore
     var metadata: JSON
-    /// Files never change, so each is read once. By their addresses.
+    /// The caches of manifest lists, manifests and delete files, by the files' addresses.
     var lists: [String: [IcebergManifest]] = [:]
     var manifests: [String: [IcebergFile]] = [:]
     var deletes: [String: PositionDeletes] = [:]
@@ -21,7 +21,8 @@ final class IcebergTable {
         var properties: [String: JSON] = [:]
     }
 
-    /// nil if there is no table, and no draft to make one of.
+    /// Loads the table, or creates it from `draft` if it is missing. Returns nil if there is neither a table nor a
+    /// draft.
     init?(_ catalog: any IcebergCatalog, creating draft: @autoclosure () throws -> Draft? = nil) async throws {
         var found: JSON? = try await catalog.load()
         if found == nil, let draft: Draft = try draft() { found = try await catalog.create(draft) }
@@ -42,7 +43,7 @@ final class IcebergTable {
             throw LakeError(.missing, "the table at \(location) is gone")
         }
         metadata = found
-        // The catalog may have given out a new key.
+        // The catalog may have given out new credentials for the storage.
         store = try await catalog.files(at: Self.plain(found["location"].string ?? ""))
     }
 

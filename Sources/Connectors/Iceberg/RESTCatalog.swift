@@ -16,7 +16,7 @@ final class RESTCatalog: IcebergCatalog {
     private var root: String?
     /// The OAuth token that the client's secret was exchanged for.
     private var token: OAuthClient.Token?
-    /// What the server has said of the table's bucket.
+    /// The settings and credentials for the table's bucket that the server has given out.
     private var vended: [String: String] = [:]
     private var store: (any FileStore)?
 
@@ -76,7 +76,7 @@ final class RESTCatalog: IcebergCatalog {
         do { return metadata(in: try await ask(namespaces() + tables, request)) } catch let error as LakeError
             where error.description.contains(/answers 400: .*[Ll]ocation/)
         {
-            // Glue chooses no place.
+            // AWS Glue does not choose a location for a new table, so the request must name one.
             guard let place: String = location(below: home["properties"]) else {
                 throw LakeError(.lasting, "\(error). Give the sink a path, or the namespace a location")
             }
@@ -85,7 +85,8 @@ final class RESTCatalog: IcebergCatalog {
         }
     }
 
-    /// For a new table. The option `path` is the table's own folder, or one above it.
+    /// Returns the location for a new table, given its namespace's properties. The option `path` is the table's own
+    /// folder, or a folder above it.
     private func location(below properties: JSON) -> String? {
         func folder(_ text: String) -> String { text.hasSuffix("/") ? text : text + "/" }
         let usual: String? = (properties["location"].string ?? properties["locationUri"].string).map {

@@ -1,7 +1,9 @@
 internal import Dataflow
 internal import Lake
 
-// These members parse, inspect and change a JSON document that another program has written.
+// Parses, inspects and changes a JSON document that another program has written, such as an Iceberg table's metadata.
+// The accessors never fail: a missing member or a value of another type gives null, nil or an empty collection, so
+// look-ups can be chained, as in `metadata["refs"]["main"]`.
 
 extension JSON {
     init(parsing bytes: [UInt8]) throws {

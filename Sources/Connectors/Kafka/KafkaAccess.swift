@@ -3,14 +3,17 @@ internal import Actors
 internal import Dataflow
 internal import Log
 
-/// The settings for connecting to a Kafka cluster, taken from a connector's options. The type declares the settings
-/// that statements may contain, and ``settings()`` turns them into a client's settings.
+/// The settings for connecting to a Kafka cluster, taken from the options of a source, sink or connection.
+///
+/// Users write these options in SQL, so they are not trusted. The type declares which options a statement may contain.
+/// ``settings()`` turns them into a client's settings: it reads the secrets that they name, checks that connectors may
+/// reach the brokers, and refuses the topics in which Dataprism keeps its own log.
 struct KafkaAccess: Sendable {
     private let brokers: String
     /// The values of the settings, by option name.
     private let properties: [String: String]
     private let outbound: OutboundAccess
-    /// The topic that it is for. nil for a connection alone.
+    /// The topic that will be read or written. nil if the options describe only a connection.
     private let topic: String?
     private let filter: BrokerFilter
 
@@ -173,7 +176,7 @@ struct KafkaAccess: Sendable {
                 (name, port) = (address[..<colon], Int(address[colon...].dropFirst()) ?? port)
             }
             let host: String = name.isEmpty ? "localhost" : String(name.filter { $0 != "[" && $0 != "]" })
-            // One broker of the list may be gone.
+            // A broker whose name does not resolve is skipped, because one broker of the list may be gone.
             if outbound.targets.isNamed(host, port: port) == false, await HostAddress.all(of: host).isEmpty { continue }
             do throws(ConnectorError) { _ = try await outbound.addresses(of: host, port: port) } catch {
                 throw LogError(.nameInvalid, error.message)

@@ -3,8 +3,9 @@ internal import Dataflow
 internal import Log
 internal import Reading
 
-// Detects the options that a Kafka source's `CREATE` statement leaves out, so that they can be fixed in its definition.
-// `key_format` is found from a sample of the topic's keys, and `schema_version` from the schema registry.
+// A user who creates a Kafka source need not say how its keys are encoded, or which version of the registered schema
+// applies. This file detects these options once, so that they can be stored in the source's definition. `key_format` is
+// found from a sample of the topic's keys, and `schema_version` from the schema registry.
 
 extension KafkaConnector: OptionFinder {
     func openOptions(of table: TableSchema, _ format: any RecordFormat) -> [String] {

@@ -2,10 +2,12 @@ internal import Actors
 internal import Dataflow
 internal import Reading
 
-// Names a Kafka source's *origins* (the partitions that its records come from) for messages to the user.
+// Dataprism tracks the progress of event time for each *origin* of a table: an ordered sequence of records, which for a
+// Kafka source is one Kafka partition. Internally an origin is only a number. This file turns that number into words
+// for messages to the user, such as `partition 3 of the Kafka topic "orders"`.
 
 extension KafkaConnector: OriginNamingConnector {
-    /// A copy numbers its origins from 1, in the order of Kafka's partitions.
+    /// A source that copies a topic gives Kafka's partition N the origin N + 1.
     func name(of origin: Origin, in table: TableSchema, positions: [WholePosition]) -> String? {
         guard origin != .unnamed, let number = Int(exactly: origin.id) else { return nil }
         return name(ofExternalPartition: number - 1, in: table, found: [])

@@ -2,8 +2,9 @@ internal import Actors
 internal import Dataflow
 internal import Log
 
-// Tests the options of a Kafka connection, source or sink against the brokers. The probe reports a missing topic or an
-// unusable start, and samples some records, from which a source's columns can be found or checked.
+// A user should learn of wrong Kafka options before a pipeline runs with them. So a *probe* tries the options of a
+// connection, source or sink against the brokers. It reports a missing topic or an unusable `start` option, and samples
+// some records, from which a source's columns can be inferred or checked.
 
 extension KafkaConnector {
     /// How long a probe waits for records.
@@ -39,7 +40,7 @@ extension KafkaConnector {
         do throws(LogError) {
             _ = try await KafkaStart(of: table).find(in: topic, partitions: count, consumer)
         } catch {
-            // A source that runs has long left its start behind.
+            // This is only a note, because a source that is already running no longer needs its `start`.
             findings.notes.append("a source could not start reading now: \(error.message)")
             findings.startProblem = error.message
         }

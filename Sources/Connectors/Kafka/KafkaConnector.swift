@@ -76,7 +76,8 @@ struct KafkaConnector: ConnectorKind {
         }
     }
 
-    /// The columns that options name must be there, and of a type that takes what they are for.
+    /// Checks that the columns which options such as `key_column` name exist and have suitable types, and that the
+    /// table's key can be read.
     @Sendable private static func check(_ schema: TableSchema) throws(OptionProblem) {
         var taken: [String] = []
         for part in KafkaPart.allCases {
@@ -108,7 +109,8 @@ struct KafkaConnector: ConnectorKind {
             "\"\(table.name)\" has a primary key, so one task reads all partitions, to keep each key's records in order"
     }
 
-    /// Any key may move to another partition, and only one reader of both can order its records.
+    /// Whether several tasks may share the table's partitions. With a primary key they may not: any key may move to
+    /// another partition, and only a task that reads both partitions can order the key's records.
     func spreadsTasks(of table: TableSchema) -> Bool { table.primaryKey.isEmpty }
 
     func source(_ table: TableSchema, _ context: SourceContext) throws(OptionError) -> any ConnectorSource {

@@ -3,11 +3,12 @@ internal import Dataflow
 internal import Log
 internal import Reading
 
-/// Converts Kafka records to log records for a source that copies a topic. ``KafkaMessages`` converts each single
-/// record, and this type adds the steps that depend on the topic as a whole.
+/// Converts Kafka records to the records that Dataprism stores, for a source that copies a topic (``KafkaCopy``).
+/// ``KafkaMessages`` converts each single record, and this type adds two steps that may need a sample of the topic.
 ///
-/// If the source's definition has no key format, the converter chooses the format at the first key. It also puts a
-/// tombstone before each record that a table with a primary key will refuse.
+/// If the source's definition has no key format, the converter chooses the format when the first key arrives. And if a
+/// table with a primary key will refuse a record (say, for a malformed value), the row that the record was meant to
+/// replace would stay out of date. So the converter puts a tombstone, which deletes that row, before the record.
 final class KafkaConverter {
     private var table: TableSchema
     private let format: any RecordFormat
@@ -16,7 +17,7 @@ final class KafkaConverter {
     private let refusals: KafkaRefusals?
     /// The formats among which the keys must still decide. Empty if nothing is left to decide.
     private var candidates: [String] = []
-    /// See ``KafkaKeySurvey/keysNameRows(in:)``. nil until a refused record makes that matter.
+    /// Whether the keys in Kafka equal the primary keys in the values. nil until a refused record makes that matter.
     private var keysNameRows: Bool?
     private var hasUnknownRows: Bool = false
     /// The format that the keys have decided. nil if they have not, or need not.
@@ -54,8 +55,8 @@ final class KafkaConverter {
         messages = KafkaMessages(table, format)
     }
 
-    /// The records as the log holds them, with their offsets and times. A tombstone that was added has those of its
-    /// record.
+    /// Returns the records as the log stores them, with their offsets and times. An added tombstone gets the offset and
+    /// time of its record.
     ///
     /// - Parameter isOnly: whether the topic has no other partition.
     func convert(_ found: KafkaRecords, partition: Int, isOnly: Bool) async throws(ConnectorError) -> KafkaRecords {

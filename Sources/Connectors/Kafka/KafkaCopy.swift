@@ -3,8 +3,13 @@ internal import Dataflow
 internal import Log
 internal import Reading
 
-/// Copies records from the Kafka partitions of one task of a ``KafkaSource`` into the log. An instance lasts for one
-/// attempt of the task. After a failure, a new instance continues from the ``KafkaPosition`` in the log.
+/// The main loop of a ``KafkaSource``: it fetches records from Kafka and appends them to the log, which is Dataprism's
+/// durable store of records. A source's partitions are divided among tasks, and an instance serves one attempt of one
+/// task. After a failure, a new instance continues from the ``KafkaPosition`` that was appended with the records.
+///
+/// The loop also discovers new partitions, detects *gaps* (records that Kafka lost or deleted before they were read),
+/// and reports the lag. Along with the records it appends *marks*, which say that a Kafka partition (an *origin*) has
+/// begun, is idle or has ended. They decide which partitions the table's watermark waits for.
 final class KafkaCopy {
     private typealias Batch = (partition: Int, records: RecordSet)
 
@@ -15,16 +20,16 @@ final class KafkaCopy {
     private let converter: KafkaConverter
     private(set) var cursors: [KafkaCursor] = []
     private var position = KafkaPosition(places: [])
-    /// Where each partition ended when it was first looked at. Some may be other tasks'.
+    /// Where each partition ended when it was first looked at. The list includes the partitions of other tasks.
     private var firstEnds: [Int64] = []
-    /// The partitions whose last read has left records.
+    /// The partitions whose last read has reached its size limit, so that more records probably wait.
     private var filled: Set<Int> = []
     /// Merges the partitions into one order. It is nil for a table without a primary key.
     private var merge: KafkaMerge?
     private var tombstones: KafkaTombstones?
     private var marks: OriginMarkers
-    /// Whether marks wait that change which partitions hold the watermark back. They are appended even if no record
-    /// comes.
+    /// Whether there are pending marks that change which partitions hold the watermark back. They are appended even if
+    /// no record comes.
     private var hasUrgentMarks: Bool = false
     /// For each partition, since when it has had no record. nil once the log says that it is idle.
     private var silentSince: [Int: ContinuousClock.Instant] = [:]
@@ -32,9 +37,10 @@ final class KafkaCopy {
     private var bytesMax: Int = KafkaCopy.appendBytes.lowerBound
     private var nextLook: ContinuousClock.Instant = .now
 
-    /// Appends grow while the log takes them quickly. Under a quota, large ones would be given up.
+    /// The limits of an append's size. Appends grow while the log takes them quickly, and shrink otherwise, because
+    /// under a quota large appends would be given up.
     private static let appendBytes: ClosedRange<Int> = 256 << 10...8 << 20
-    /// Each partition gets an equal share of that, within these limits.
+    /// The limits of one partition's equal share of an append.
     private static let shareBytes: ClosedRange<Int> = 64 << 10...1 << 20
     /// How long to wait for a record before the lag and idle partitions are looked at.
     private static let wait: Duration = .milliseconds(250)
@@ -91,7 +97,7 @@ final class KafkaCopy {
         var isLoaded: Bool = false
         defer { writer.pace.note(backlog: false, of: schema.topic) }
         while !Task.isCancelled {
-            // A reader may wait for a record of a new partition.
+            // A query may be waiting for a record of a partition that this task does not know yet, so look for it now.
             if exchange(&splitCount, with: writer.progress.knownSplitCount) < splitCount, splitCount > firstEnds.count {
                 nextLook = .now
             }
@@ -105,8 +111,9 @@ final class KafkaCopy {
             position.move(to: cursors, before: merge)
             position.keyFormat = converter.foundKeyFormat
             let hasMarks: Bool = exchange(&hasUrgentMarks, with: false) || hasRecords
-            // Where a table begins is settled before its first record comes. And the end of a transaction is no record:
-            // once it is deleted, it must not look like one that was missed.
+            // The position is appended even without records, for two reasons. A table's start must be settled before
+            // its first record comes. And the end of a Kafka transaction takes an offset but is no record: once it is
+            // deleted, it must not look like a record that was missed.
             if hasMarks || looks && position != written {
                 try await writer.append(
                     batches, marks: hasMarks ? marks.takeRest() : [], position: position.bytes,
@@ -173,7 +180,7 @@ final class KafkaCopy {
 
     /// Returns the records that have arrived, without waiting for more.
     private func read() async throws(ConnectorError) -> [Batch] {
-        // By their partitions in Kafka.
+        // Each batch carries the number of its partition in Kafka, not in the log.
         var events: [Batch] = []
         var senders: Set<Int32> = []
         for cursor in cursors where hasRoom(in: cursor.partition) {
@@ -213,7 +220,8 @@ final class KafkaCopy {
         return batches + zip(placed.partitions, placed.sets).map { ($0, $1) }
     }
 
-    /// librdkafka would go on at the same offsets in a topic that was made anew. The next try finds out what was lost.
+    /// Throws if the topic was deleted and made anew, because librdkafka would go on at the same offsets in the new
+    /// topic. The task's next attempt finds out what was lost.
     private func checkTopic(knownTo brokers: Set<Int32>) async throws(LogError) {
         for broker in brokers where position.id != nil {
             guard let state: KafkaTopicState = try await metadataClient.state(of: topic, knownTo: broker),
@@ -300,7 +308,8 @@ final class KafkaCopy {
             silentSince[number] = .now
             if !isFirstLook { hasUrgentMarks = marks.announces }
         }
-        // The copy may have more partitions than the topic, and a topic that was made anew may have fewer than before.
+        // The table's topic in the log may have more partitions than the Kafka topic, and a Kafka topic that was made
+        // anew may have fewer than before. The watermark must not wait for partitions that do not exist.
         for number in count..<max(count, formerCount, writer.partitionCount) where isFirstLook && isOwn(number) {
             marks.end(Self.origin(number), in: number % writer.partitionCount)
             hasUrgentMarks = marks.announces

@@ -23,7 +23,8 @@ actor KafkaEndFinder: EndFinder {
     private var consumer: KafkaConsumer?
     private var isClosed = false
 
-    /// A producer with `acks = 1` gets its offset before the replicas have the record.
+    /// How long the end offsets may lag, because a producer with `acks = 1` gets its offset before the replicas have
+    /// the record.
     private static let replicationTime = Duration.seconds(2)
 
     init(_ access: KafkaAccess, topic: String) {

@@ -10,7 +10,8 @@ struct KafkaEnvelopes {
     private(set) var all: [KafkaEnvelope] = []
     private let time: Int?
     private let headers: Int?
-    /// The column with an event's partition in its table.
+    /// The hidden column that holds the partition of Dataprism's table from which a row came. Only a sink that keeps
+    /// the order of its records has it.
     private let partition: Int?
     private var fields = JSONFields()
     private var text: [UInt8] = []

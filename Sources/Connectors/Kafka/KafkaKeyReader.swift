@@ -3,14 +3,15 @@ internal import Dataflow
 internal import Log
 internal import Reading
 
-/// Decodes the keys of a Kafka source's records, whose format may differ from that of the values.
+/// Decodes the keys of a Kafka source's records, so that they can fill columns. A key's format may differ from the
+/// value's: a topic of JSON values may have keys that are plain text, or Java's binary integers.
 ///
-/// A key with a single value fills `key_column`, or else the primary key. If a key is a record, its fields are added to
-/// the row, unless the value has them.
+/// A key with a single value fills the column that the option `key_column` names, or else the primary key. If a key is
+/// a record, its fields are added to the row, unless the value has them.
 ///
-/// The format is the table's `key_format`, which ``KafkaKeySurvey`` finds. Only a topic that is read in place, and was
-/// created before formats were detected, can lack a format that it needs. Its replays must give the same rows, so there
-/// each key's first bytes decide.
+/// The option `key_format` names the format, and ``KafkaKeySurvey`` detects it if the user gives none. An external
+/// table (one that is read from Kafka again for each replay) may lack the option if it was created before formats were
+/// detected. Its replays must give the same rows, so there each key's first bytes decide.
 struct KafkaKeyReader {
     private let format: KeyFormat?
     /// The column that gets the key, if the key is a single value.
@@ -26,6 +27,8 @@ struct KafkaKeyReader {
 
     static let formats: [String] = KeyFormat.allCases.map(\.rawValue) + ["avro", "protobuf"]
 
+    /// Checks that the option `key_format` suits the other options and the key.
+    ///
     /// - Parameter keyWidth: how many columns the key is for. nil for any.
     static func check(_ options: [String: String], keyWidth: Int?, naming option: String) throws(OptionProblem) {
         guard let name: String = options["key_format"] else { return }
@@ -106,7 +109,7 @@ struct KafkaKeyReader {
         case .java where KeyFormat.javaNumbers.contains(type), nil:
             let isFraction: Bool = type == .real || type == .double
             guard key.count == 8 || key.count == 4 || key.count == 2 && !isFraction else {
-                // So the dead letter says what is wrong.
+                // This text is no number, so the record is refused with a message that says what is wrong.
                 text += "a key of \(key.count) bytes".utf8
                 break
             }

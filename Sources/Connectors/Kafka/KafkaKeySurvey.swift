@@ -60,8 +60,8 @@ struct KafkaKeySurvey {
         return best
     }
 
-    /// False if a record's key is not that of the row in its value, as when orders are sent under their customer's
-    /// number.
+    /// Returns false if some record's Kafka key differs from the primary key in its value, as when orders are sent
+    /// under their customer's number.
     func keysNameRows(in sample: RecordSet) async throws(ConnectorError) -> Bool {
         let keys: [UInt64] = try await hashesOfKeys(in: sample, as: table.options["key_format"])
         return zip(keys, try await hashesOfRows(in: sample)).allSatisfy { $0 == 0 || $1 == 0 || $0 == $1 }

@@ -31,7 +31,7 @@ struct KafkaLag {
             return SourceLag(
                 records: records, microseconds: records == 0 ? 0 : oldest.map { max(0, WallClock.microseconds - $0) })
         } catch {
-            // The lag is not known. The reading itself says what is wrong.
+            // The lag is unknown. The error is dropped here, because the code that reads the records reports it.
             return SourceLag()
         }
     }

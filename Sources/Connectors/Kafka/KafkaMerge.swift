@@ -68,8 +68,8 @@ struct KafkaMerge {
         queues[partition] = Queue(batch: all, mergeTimes: Self.inLine(all.times))
     }
 
-    /// The longest sequence of times that never goes back stays. Each other time becomes that of its neighbour in the
-    /// sequence.
+    /// Returns `times` without outliers. The longest subsequence that never goes back stays as it is, and each other
+    /// time is replaced by that of its neighbour in the subsequence.
     private static func inLine(_ times: [Int64]) -> [Int64] {
         guard zip(times, times.dropFirst()).contains(where: { $0 > $1 }) else { return times }
         // For each length, the index of the least time at which such a sequence ends.

@@ -57,8 +57,8 @@ package final class KafkaMessages {
     private let escapesHeaders: Bool
     private var keys: KafkaKeyReader
     private let declined: DeclinedColumns
-    /// Finds the refused records of a topic that has a primary key and is read in place. It is nil for other topics,
-    /// and if the reading rules keep the row of a refused record.
+    /// Finds the records that a table with a primary key will refuse, if its topic is read in place. It is nil for
+    /// other tables, and for a table whose versioned reading rules keep the old row when its replacement is refused.
     let refusals: KafkaRefusals?
 
     package init(_ schema: TableSchema, _ format: any RecordFormat) {
@@ -129,7 +129,8 @@ package final class KafkaMessages {
         return RecordSet(bytes: builder.bytes, lengths: lengths)
     }
 
-    /// Rewrites the record that begins at `start`, if it is an object. Returns by how many bytes it has become shorter.
+    /// Removes the fields that the user has chosen not to copy from the record that begins at `start`, if it is an
+    /// object. Returns by how many bytes the record has become shorter.
     private func removeDeclinedFields(from bytes: inout [UInt8], behind start: Int) -> Int32 {
         let rest: [UInt8] = bytes[start...].withUnsafeBytes { record in
             IcebergProjection.rewriting(record) { _, field in

@@ -1,13 +1,17 @@
 internal import Actors
 package import Log
 
-/// The operations that a ``KafkaSink`` needs from a Kafka cluster. The sink writes to a topic for its rows, and to a
-/// topic for marks, which record its progress and are committed together with the rows.
+/// The operations that a ``KafkaSink`` needs from a Kafka cluster. ``KafkaTopicOutput``, below, implements them with
+/// real brokers.
+///
+/// After a crash, a sink that delivers exactly once must find out which rows have arrived. So each of its transactions
+/// writes the rows to the user's topic, and a *mark* (a small record of the sink's progress) to the topic
+/// `_dataprism.sinks`. On restart, the sink fences its former producer and reads that producer's last mark.
 package protocol KafkaOutput: Sendable {
     /// Fails if there is no topic to write to. The topic of marks is made if it is missing.
     func open(hasMarks: Bool) async throws(LogError)
 
-    /// What ``open(hasMarks:)`` has found that the user should know.
+    /// Returns the warnings for the user that ``open(hasMarks:)`` has found.
     func notes() async -> [String]
 
     /// Returns a description if the topic is compacted and has records, which the sink's records could replace.
@@ -22,8 +26,8 @@ package protocol KafkaOutput: Sendable {
     /// Returns the offset at which the next mark will be written, or a lower offset.
     func marksEnd() async throws(LogError) -> Int64
 
-    /// The value of the newest committed mark with a key between two offsets. nil if there is none, and empty if it was
-    /// deleted.
+    /// Returns the value of the newest committed mark with this key between two offsets. It is nil if there is none,
+    /// and empty if the mark was deleted.
     func mark(of key: String, from start: Int64, to end: Int64) async throws(LogError) -> [UInt8]?
 
     /// Makes the producer of the next appends. Its transactions have that id; with nil it has none.
@@ -61,7 +65,7 @@ actor KafkaTopicOutput: KafkaOutput {
     ]
     /// How long reading the marks may stand still, because a transaction is open. Brokers end it after ten seconds.
     private static let timeout = Duration.seconds(30)
-    /// How late the end of the marks is told.
+    /// How long a fetch of marks waits at the broker, which delays noticing their end.
     private static let wait = Duration.milliseconds(5)
 
     init(_ access: KafkaAccess, topic: String) {
@@ -153,7 +157,7 @@ actor KafkaTopicOutput: KafkaOutput {
     }
 
     func marksEnd() async throws(LogError) -> Int64 {
-        // Others' transactions may be open: their marks lie below those to come.
+        // The end must include other sinks' open transactions, because their marks lie below the marks to come.
         try await using(try KafkaConsumer(try await access.settings(), seesOpen: true)) {
             (consumer) async throws(LogError) in
             // An old end would hide marks, and their rows would be written again.

@@ -67,13 +67,14 @@ package struct KafkaPosition: Equatable, Sendable {
         move(to: read)
     }
 
-    /// Goes on in a topic with the same records, but other leaders.
+    /// Takes over the topic's id. Another id means a mirror with the same records but other leaders, so the sentinels
+    /// forget their leader epochs.
     mutating func follow(_ state: KafkaTopicState) {
         if state.isOther(than: id) { for partition in places.indices { places[partition].sentinel?.epoch = -1 } }
         id = state.id ?? id
     }
 
-    /// Says what was lost, with the partition. A topic that was made anew is told once.
+    /// Returns a message for each partition that has lost records. A topic that was made anew gets only one message.
     package func gaps(_ losses: [Int: KafkaLoss]) -> [(partition: Int, text: String)] {
         if losses.values.contains(.madeAnew) {
             return [(0, "the topic was deleted and made anew: it had the id \(id ?? "?"), and has another one now")]

@@ -4,8 +4,11 @@ package import Log
 internal import Reading
 internal import Synchronization
 
-/// Reads a Kafka topic in place (a *virtual* topic) for the workers of a node. The log has no copy of such a topic, so
-/// each epoch and each replay fetches its records from the brokers through this reader.
+/// Fetches the records of an external Kafka table (`storage = 'virtual'`) for the threads that compute a node's views.
+///
+/// Dataprism keeps no copy of such a table. So each epoch (one step of the pipeline) and each replay (computing a view
+/// again) asks this reader for a range of offsets. The reader gets the records from the brokers, and converts them to
+/// the same batches that Dataprism's own log would return.
 final class KafkaReader: TopicReader {
     private let topic: KafkaTopic
     /// The connection to the brokers, which is nil before the first read.
@@ -69,11 +72,11 @@ final class KafkaReader: TopicReader {
 }
 
 extension KafkaMessages {
-    /// The records as batches of a virtual topic. Its offsets count from `start`, and Kafka's partition was read up to
-    /// `end`.
+    /// Converts the records to batches. The batches' offsets count from Kafka's offset `start`, and Kafka's partition
+    /// was read up to `end`.
     ///
-    /// The records of a batch share an append time: their own, rounded up to a second. So it does not depend on how
-    /// many records were read at once.
+    /// The records of a batch share an append time: their Kafka timestamp, rounded up to a second. So a record's append
+    /// time does not depend on how many records were read at once.
     package func batches(_ found: KafkaRecords, partition: Int, from start: Int64, to end: Int64) -> [RecordBatch] {
         func time(_ index: Int) -> Int64 { max(0, (found.times[index] + 999_999) / 1_000_000 * 1_000_000) }
         let converted: RecordSet = records(found, partition: partition)

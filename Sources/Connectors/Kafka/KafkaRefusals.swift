@@ -3,10 +3,12 @@ internal import Dataflow
 internal import Log
 internal import Reading
 
-/// Finds the Kafka records that a table with a primary key will refuse, and the rows that these records were meant to
-/// replace.
+/// Keeps a bad Kafka record from leaving an outdated row in a table with a primary key.
 ///
-/// Such a row is out of date, so this type makes a tombstone that deletes it. The record still becomes a dead letter.
+/// Suppose that the update of order 7 has text in a numeric column. The table refuses the record and keeps it as a
+/// *dead letter*, so the old row of order 7 would stay as if it were current. This type finds such records by decoding
+/// a batch in advance, and makes a tombstone (a key without a value) that deletes the old row. The record still becomes
+/// a dead letter. ``KafkaConverter`` and ``KafkaReader`` use the tombstones.
 final class KafkaRefusals {
     struct Refusal {
         /// The record's index in its batch.
@@ -30,7 +32,9 @@ final class KafkaRefusals {
         placement = KeyPlacement(table, partitionCount: 1)
     }
 
-    /// - Parameter records: what `messages` has made of `found`.
+    /// Returns the records that the table will refuse, each with its tombstone if its key can be read.
+    ///
+    /// - Parameter records: the result of converting `found` with `messages`.
     func find(in records: RecordSet, of found: KafkaRecords, _ messages: KafkaMessages) -> [Refusal] {
         var refusals: [Refusal] = refused(among: records)
         guard !refusals.isEmpty else { return [] }
@@ -80,8 +84,9 @@ final class KafkaRefusals {
         }
     }
 
-    /// For a topic that is read in place, where each offset has one record: a refused record gets its tombstone as its
-    /// key. ``SourceDecoder`` makes both a dead letter and a deletion of that.
+    /// Gives each refused record its tombstone as its key. This is for a topic that is read in place, where no record
+    /// can be inserted between two offsets. ``SourceDecoder`` turns such a record into both a dead letter and a
+    /// deletion.
     func withTombstonesAsKeys(_ records: RecordSet, of found: KafkaRecords, _ messages: KafkaMessages) -> RecordSet {
         var tombstones: [Int: [UInt8]] = [:]
         for refusal in find(in: records, of: found, messages) { tombstones[refusal.index] = refusal.tombstone }

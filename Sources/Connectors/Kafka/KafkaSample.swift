@@ -35,7 +35,8 @@ extension KafkaConsumer {
         return sample
     }
 
-    /// For readers that cannot merge: looks in a sample for a key in two partitions, and names these.
+    /// Returns a message if a sample has the same key in two partitions. That matters to a source that cannot merge the
+    /// partitions into one order.
     func partitionsWithOneKey(of topic: String, partitions count: Int) async throws(LogError) -> String? {
         guard count > 1 else { return nil }
         var homes: [[UInt8]: Int] = [:]

@@ -3,10 +3,14 @@ internal import Dataflow
 package import Log
 package import Reading
 
-/// Appends each batch of a sink to a Kafka topic, exactly once or at least once.
+/// Appends each batch of a sink's changed rows to a Kafka topic, exactly once or at least once.
 ///
-/// For exactly-once delivery, each Kafka transaction contains rows and a mark (``KafkaSinkMarker``) that says how much
-/// of their batch has arrived. The log records which producer writes a batch before that producer writes any of it, and
+/// A batch may be too large for one Kafka transaction, so it is cut into *slices*, and a crash can leave it half sent.
+/// For exactly-once delivery, each transaction therefore contains rows and a *mark* (``KafkaSinkMarker``), which goes
+/// to a separate topic and says how much of the batch has arrived. A batch is identified by its last *epoch* (a
+/// numbered step of the pipeline).
+///
+/// Dataprism's log records which producer writes a batch (``KafkaSinkNote``) before that producer writes any of it, and
 /// a producer is never used again after a failure. So when the sink is opened, at most one producer can still commit
 /// something. The sink ends that producer's transactions, reads the marks to their end, and sends the rows that are
 /// missing.
@@ -54,10 +58,13 @@ package actor KafkaSink: SinkTarget {
     /// takes too long, so the next one is smaller after a failure.
     private var transactionBytes: Int
 
-    /// - Parameters:
-    ///   - sliceRowsMax: about how many rows are text at once.
-    ///   - sliceBytesMax: about how many bytes these rows may have.
-    ///   - transactionBytesMax: about how many bytes of rows a transaction may have.
+    /// Makes the sink.
+    ///
+    /// - Parameter sliceRowsMax: about how many rows a slice has. The rows of a slice are encoded together.
+    ///
+    /// - Parameter sliceBytesMax: about how many bytes these rows may have.
+    ///
+    /// - Parameter transactionBytesMax: about how many bytes of rows a transaction may have.
     package init(
         _ sink: SinkDefinition, format: any RecordFormat = JSONRecordFormat(), output: any KafkaOutput,
         sliceRowsMax: Int = 1_024, sliceBytesMax: Int = 256 << 10,
@@ -88,7 +95,8 @@ package actor KafkaSink: SinkTarget {
         }
     }
 
-    /// A topic that is missing, or that the brokers do not describe, may turn out to be compacted.
+    /// Whether a record may replace an earlier record with its key, as in a compacted topic. A topic that is missing,
+    /// or that the brokers do not describe, may turn out to be compacted.
     package func replacesRows() async throws(ConnectorError) -> Bool {
         guard !sink.messageKey.isEmpty else { return false }
         do throws(LogError) { return try await output.isCompacted() ?? true } catch {
@@ -118,7 +126,8 @@ package actor KafkaSink: SinkTarget {
             progress = Progress(
                 epoch: last.to.epoch, slices: note.slices, arrived: arrived?.arrived ?? note.arrived,
                 rows: arrived?.rows ?? note.rows)
-            // Only after a restore: the producer, or the one behind it, has gone on beyond this batch.
+            // This happens only after Dataprism was restored from a backup: the producer, or its successor, has gone on
+            // beyond this batch.
             if let mark, mark.isEmpty || KafkaSinkMarker(mark)?.epoch ?? .min > last.to.epoch {
                 progress.arrived = progress.slices
             }
@@ -173,7 +182,7 @@ package actor KafkaSink: SinkTarget {
         let (hasKey, part): (Bool, Range<Int>?) = (!sink.key.isEmpty, batch.record.part?.rows)
         while progress.arrived < progress.slices {
             if let part, progress.rows >= part.upperBound { return }
-            // The first rows may take minutes. Whoever writes the sink next goes on behind the last mark.
+            // The first batch may take minutes, so it can be cancelled. The next writer continues after the last mark.
             guard !Task.isCancelled else { throw ConnectorError("Kafka: the sink has stopped") }
             var (rows, next) = (RecordSet(), progress.arrived)
             var envelopes = KafkaEnvelopes(sink)
@@ -209,7 +218,7 @@ package actor KafkaSink: SinkTarget {
                         of: part ?? 0..<rows.count, in: kept.rows(ofSlice: filled[0]), slice: filled[0],
                         isTooLarge: true)
                 } else {
-                    // One slice at a time shows which has the row.
+                    // The next try sends one slice at a time, which shows the slice with the row that is too large.
                     transactionBytes = 1
                 }
                 throw failure

@@ -3,8 +3,10 @@ internal import Dataflow
 internal import Log
 internal import Reading
 
-/// The source that copies a Kafka topic into the log. Each batch is appended together with its ``KafkaPosition``, so
-/// each record is copied once. This type sets up the clients and the start position, and ``KafkaCopy`` runs the loop.
+/// The source that copies a Kafka topic into the log, which is Dataprism's durable store of records. Each batch is
+/// appended atomically with its ``KafkaPosition`` (the offsets reached), so each record is copied once even after a
+/// crash. This type sets up the clients, and ``KafkaCopy`` runs the loop. It also combines the positions of the
+/// parallel tasks that share the partitions, and finds the new position when a user changes the option `start`.
 struct KafkaSource: DividedSource {
     private let schema: TableSchema
     private let format: any RecordFormat
@@ -40,7 +42,8 @@ struct KafkaSource: DividedSource {
         try KafkaPosition(position?.bytes, identity: nil).places.map(\.next)
     }
 
-    /// The position stays as it is if `start` names no valid one.
+    /// Returns the position that the option `start` names. If it names no valid position, the call throws, and the old
+    /// position stays.
     func restart(from old: WholePosition?) async throws(ConnectorError) -> WholePosition? {
         let present: [Int64] = try offsets(at: old) ?? []
         if !present.isEmpty, let doubt: String = KafkaStart.doubt(about: schema) {

@@ -1,7 +1,8 @@
 internal import Dataflow
 internal import Log
 
-/// The offsets at which a source begins to read its topic, as the option `start` gives them.
+/// Where a Kafka source begins to read its topic. The type parses the option `start` (`earliest`, `latest`, a time,
+/// `group:NAME`, or offsets such as `0:120,1:98`), and asks the brokers which offset that means in each partition.
 enum KafkaStart {
     case position(KafkaConsumer.Position)
     case group(String)
@@ -29,8 +30,8 @@ enum KafkaStart {
 
     init(of table: TableSchema) { self = table.options["start"].flatMap { KafkaStart($0) } ?? .position(.earliest) }
 
-    /// A bare number counts microseconds since 1970. A small one was most likely meant as an offset, or in another
-    /// unit.
+    /// Returns a warning if `start` is a small bare number. Such a number counts microseconds since 1970, but was most
+    /// likely meant as an offset, or in another unit.
     static func doubt(about table: TableSchema) -> String? {
         guard let number: Int64 = table.options["start"].flatMap({ Int64($0) }), (1..<100_000_000_000_000) ~= number
         else { return nil }
@@ -38,8 +39,8 @@ enum KafkaStart {
             "start = '\(number)' is a time in microseconds, before 1974. Give a timestamp, or partitions with their offsets, such as 0:\(number)"
     }
 
-    /// The offset in each partition. One that a list or a group leaves out stays at its `present` offset, if it has
-    /// one.
+    /// Returns the start offset of each partition. A partition that a list or a group leaves out stays at its `present`
+    /// offset if it has one, and otherwise starts at its earliest record.
     func find(in topic: String, partitions count: Int, present: [Int64] = [], _ metadataClient: KafkaConsumer)
         async throws(LogError) -> [Int64]
     {
@@ -67,7 +68,7 @@ enum KafkaStart {
                 var error: LogError = Self.refusal(
                     "partition \(partition) of \"\(topic)\" has the offsets \(starts[partition]) to \(ends[partition]), and not \(offset)"
                 )
-                // An open transaction may hide it.
+                // An open transaction may hide the offset, so a later try may succeed.
                 if offset > ends[partition] { error.code = .busy }
                 throw error
             }

@@ -28,7 +28,7 @@ struct KafkaTombstones {
         continues = table.options["on_gap"] == "continue"
     }
 
-    /// Notes the time in the position, and returns what may be missing.
+    /// Notes in `position` when the source was last caught up, and returns a message if deletions may be missing.
     ///
     /// - Throws: if deletions may be missing, unless the table has `on_gap = 'continue'`.
     mutating func look(at cursors: [KafkaCursor], _ position: inout KafkaPosition, _ metadataClient: KafkaConsumer)

@@ -3,10 +3,11 @@ internal import Dataflow
 internal import Log
 internal import Reading
 
-/// A Kafka topic that is read in place (`storage = 'virtual'`). Its records are not copied into the log, so each replay
-/// reads them from Kafka again.
+/// The Kafka topic behind an external table (`storage = 'virtual'`), whose records Dataprism reads in place instead of
+/// copying them. This type makes the topic's reader, and the watcher (below) that tells when new records have arrived.
 ///
-/// The log stores only the offsets up to which each epoch has read. Snapshots preserve the effect of the records that
+/// Dataprism's log stores only the offsets up to which each epoch (one step of the pipeline) has read, so computing a
+/// view again reads the records from Kafka again. Snapshots of the views' state preserve the effect of the records that
 /// the brokers delete.
 struct KafkaTopic: ExpiringTopic {
     /// A schema with the columns and options that all tables of the topic share.
@@ -101,7 +102,8 @@ private actor KafkaWatcher: TopicWatcher {
         if isUnknown, look.stop == nil {
             look.stop = TopicStop("\(last.outage ?? ""). It goes on when the brokers answer", isLost: true)
         }
-        // The next count finds out why there seem to be fewer.
+        // Never report fewer records than epochs have already read. The next count finds out why there seem to be
+        // fewer.
         for (partition, count) in zip(look.ends.indices, covered) {
             look.ends[partition] = max(look.ends[partition], count)
         }

@@ -2,14 +2,18 @@ internal import Actors
 internal import Dataflow
 internal import Log
 
-/// Tracks how many records the partitions of a virtual Kafka topic (one that is read in place) have, so that epochs
-/// know how far to read. A replay must find the same records again, so this actor also checks that the topic was not
-/// replaced or truncated. For that it keeps *sentinels*: the offset and hash of a recent record in each partition.
+/// Asks the brokers how many records each partition of a Kafka topic has, and waits for new records. It serves an
+/// external table (`storage = 'virtual'`), which Dataprism reads in place without a copy: the counts tell each epoch
+/// (one step of the pipeline) how far to read. The actor also finds a new table's start offsets, and tells which
+/// records Kafka's retention will soon delete.
+///
+/// Computing a view again must find the same records again, so the actor checks that the topic was not replaced or
+/// truncated. For that it keeps *sentinels*: the offset and hash of a recent record in each partition.
 package actor KafkaTopicEnds {
     private let source: KafkaTopic
     private var consumer: KafkaConsumer?
     nonisolated let group: KafkaGroup?
-    /// While no record comes, its cursors wait at the ends.
+    /// A second consumer, whose cursors wait at the partitions' ends while no record comes.
     private var listener: KafkaConsumer?
     private var cursors: [KafkaCursor] = []
     /// When the topic itself was last checked.
@@ -157,7 +161,7 @@ package actor KafkaTopicEnds {
             position.move(to: zip(ends, before).map { KafkaReadPosition(next: max($0, $1)) })
             try await findSentinels(consumer)
             if isDue { checked = .now }
-            // The listener would fetch a stream of records a second time.
+            // While records keep coming, the listener stops, because it would fetch them all a second time.
             if exchange(&hasGrown, with: ends != before), hasGrown { await stopListening() }
             group?.report(
                 Dictionary(uniqueKeysWithValues: zip(0..., zip(source.starts, covered).map { $0 + $1 })), consumer)
@@ -165,7 +169,7 @@ package actor KafkaTopicEnds {
         }
     }
 
-    /// Fails if the topic no longer has all that it had.
+    /// Throws if the topic was replaced or truncated since `position` was noted.
     private func compare(_ consumer: KafkaConsumer) async throws(LogError) {
         let (state, losses) = try await consumer.losses(of: topic, id: position.id, at: position.places)
         // Only the readers know whether anybody still needs deleted records.

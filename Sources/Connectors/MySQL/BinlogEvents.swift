@@ -4,7 +4,9 @@ internal import CZstd
 internal import Dataflow
 internal import Log
 
-/// Decodes the events of a MySQL or MariaDB binary log, and adds the rows of their transactions to the captured tables.
+/// Decodes the events of a MySQL or MariaDB binary log, and adds the rows of their transactions to the *captured*
+/// tables: the database's tables that Dataprism's sources follow. Where the log cannot tell a table's changes, the
+/// table is copied again.
 ///
 /// A ``BinlogStream`` passes the events on in order. This type tracks the position and the bounds of transactions, and
 /// keeps the rows of a prepared XA transaction until it is decided. ``BinlogValues`` decodes the rows, and
@@ -25,7 +27,7 @@ final class BinlogEvents {
     /// The rows of XA transactions that wait for their decision, and the name of the open one.
     private var prepared: [String: [CapturedTables.Part]] = [:]
     private var branch: String = ""
-    /// The origin of the last GTID.
+    /// The server that issued the last GTID, with its name as text, which is cached.
     private var origin: (id: (UInt64, UInt64), name: String) = ((0, 0), "")
     /// Whether the transaction only begins or gives up an `ALTER TABLE`, as with MariaDB's `binlog_alter_two_phase`.
     private var isUnfinishedAlteration: Bool = false
@@ -72,7 +74,8 @@ final class BinlogEvents {
             "an event after \(position.offset & 0xFFFF_FFFF) in binary log \(position.offset >> 32) cannot be read")
     }
 
-    /// Returns false if the file is another one than that of the position, as after `RESET MASTER`.
+    /// Starts at `start`, given the event that describes the log file. Returns false if this is not the file that the
+    /// position was taken in, as after `RESET MASTER`.
     func begin(at start: StreamPosition, description: WireCursor) -> Bool {
         position = start
         describeFile(description)
@@ -86,9 +89,9 @@ final class BinlogEvents {
         checksumBytes = event.byte() == 1 ? 4 : 0
     }
 
-    /// Returns whether it is only a heartbeat.
+    /// Decodes one event. Returns whether it is only a heartbeat.
     ///
-    /// - Parameter outer: where the compressed transaction ends that has the event.
+    /// - Parameter outer: for an event inside a compressed transaction, the offset at which that transaction ends.
     func read(_ start: WireCursor, into tables: CapturedTables, outer: UInt64? = nil) throws(ConnectorError) -> Bool {
         var header: WireCursor = start
         let (seconds, kind): (UInt64, Kind?) = (header.little(4), Kind(rawValue: header.byte()))

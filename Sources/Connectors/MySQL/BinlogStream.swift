@@ -3,11 +3,13 @@ internal import CMariaDB
 internal import Dataflow
 internal import Glibc
 
-/// The ``ChangeStream`` for MySQL and MariaDB. It receives the server's binary log as a replica does, and
-/// ``BinlogEvents`` decodes the events. An offset combines the number of a log file with a position in that file.
+/// The ``ChangeStream`` through which sources follow the changes of MySQL and MariaDB tables. It connects to the server
+/// as a replica does and receives the binary log, whose events ``BinlogEvents`` decodes. An offset has the number of a
+/// log file in its upper 32 bits, and a position in that file in its lower 32 bits.
 final class BinlogStream: ChangeStream {
     private let session: MySQLSession
-    /// The server ends an older stream with the same number. A copy of this installation must not have it.
+    /// The replica's server id. It is random, because the server ends an older stream with the same id, and a clone of
+    /// this installation must not end this stream.
     private let replicaID: UInt32 = .random(in: 1 << 30 ... .max)
     private var sender: MySQLSession?
     private let events: BinlogEvents
@@ -18,7 +20,7 @@ final class BinlogStream: ChangeStream {
     let tellsAlterations: Bool = true
     var position: StreamPosition { events.position }
 
-    /// The server no longer has the place that was asked for.
+    /// The server's error code for a log position that it no longer has.
     private static let placeIsGone: UInt32 = 1236
 
     init(_ session: MySQLSession) { (self.session, events) = (session, BinlogEvents(session)) }

@@ -2,9 +2,12 @@ internal import Actors
 internal import Dataflow
 internal import Glibc
 
-/// Decodes the rows of one table from the row events of MySQL's binary log. Each value becomes the text that a query
-/// would give, so that a row from the log equals the same row from a copy. An instance is made from one *table map*
-/// event, which lists the columns' types.
+/// Decodes the rows of one table from the row events of MySQL's binary log.
+///
+/// A source first copies a table with queries, and then follows its changes in the binary log, where values have a
+/// packed binary form. Each value is converted to the text that a query would give, so that a row from the log equals
+/// the same row from the copy. ``BinlogEvents`` makes an instance from each *table map* event, which lists the columns'
+/// types.
 final class BinlogValues {
     let table: CapturedTable
     let takesInsertsOnly: Bool
@@ -77,7 +80,8 @@ final class BinlogValues {
         return converter(from: charset).map { iconv_close($0) } != nil
     }
 
-    /// nil if the map does not fit the table's description. The server's hidden columns come last.
+    /// Prepares the decoding from the parts of a table map event. Returns nil if the event does not fit the table's
+    /// description from the catalogue. The server's hidden columns come last.
     init?(
         _ table: CapturedTable, types: [UInt8], details: WireCursor, extras: WireCursor,
         charsets: [String: CharacterMap]

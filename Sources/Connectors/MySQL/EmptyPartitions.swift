@@ -1,11 +1,12 @@
 internal import Actors
 
-/// Knows which partitions of one captured MySQL table are certainly empty at the stream's position, so that dropping
-/// them needs no new copy of the table.
+/// Avoids copying a whole MySQL table again when somebody drops one of its partitions that was empty.
 ///
-/// The binary log does not say which rows a dropped partition had, and afterwards the server cannot be asked. So the
-/// partitions are probed beforehand, and the rows that the stream has had since then must all lie outside the
-/// partition.
+/// A source follows a table through the binary log (the *stream*), and that log does not say which rows a dropped or
+/// truncated partition had. Afterwards the server cannot be asked, so the source would have to copy the table again.
+/// Therefore this class *probes* beforehand which partitions are empty, and tracks the range of the rows that the
+/// stream has delivered since. A partition was certainly empty if the probe found it empty and all these rows lie
+/// outside it. ``StatementEffects`` keeps one instance for each table.
 final class EmptyPartitions {
     /// The bounds of a range, as the catalogue spells them. A bound that is not known, or is infinite, is nil.
     private struct Bounds {
@@ -55,7 +56,7 @@ final class EmptyPartitions {
         return !probed.isEmpty
     }
 
-    /// Takes note of the row that is in the encoder's cells.
+    /// Widens the range of written values by the row that is in the encoder's cells.
     func noteRow(in rows: RowEncoder) {
         guard let column: String = expression?.column,
             let field: Int = rows.fields.firstIndex(where: { $0.remote.name == column }),
@@ -82,7 +83,7 @@ final class EmptyPartitions {
         first.count == second.count ? first.lexicographicallyPrecedes(second) : first.count < second.count
     }
 
-    /// Call it when rows may have changed, or moved, without an event for each.
+    /// Forgets which partitions are empty. Call it when rows may have changed, or moved, without an event for each.
     func forget() {
         probed = [:]
         added = []

@@ -1,6 +1,10 @@
-/// Parses an `ALTER TABLE` from MySQL's binary log, to decide whether the captured table's rows keep their values. A
-/// clause is understood only if all of it has a form that is listed here. Any other clause is ``Clause/unknown``, and
-/// causes a new copy of the table.
+/// Parses an `ALTER TABLE` from MySQL's binary log, to decide whether a source that follows the table can go on without
+/// copying the table again.
+///
+/// The binary log has no row events for the values that such a statement changes. Adding an index changes none, but
+/// changing a column's type may change all. So a clause counts as understood only if all of it has a form that is
+/// listed here. Any other clause is ``Clause/unknown``, and causes a new copy. The type also tells which columns are
+/// added, dropped or renamed, and which value old rows get in a new column. ``StatementEffects`` acts on the result.
 struct LoggedAlteration {
     enum Clause {
         /// The clause changes an option or a default, or adds an index or a constraint.
@@ -54,7 +58,10 @@ struct LoggedAlteration {
         self.client = client
     }
 
-    /// - Parameter tokens: those after the table's name.
+    /// Parses the clauses of an `ALTER TABLE`.
+    ///
+    /// - Parameter tokens: the tokens after the table's name.
+    ///
     /// - Parameter ignoresErrors: with `IGNORE`, the server deletes the rows that do not fit.
     init(_ tokens: ArraySlice<StatementToken>, ignoresErrors: Bool, client: ClientSettings) {
         self.client = client
@@ -242,8 +249,8 @@ struct LoggedAlteration {
         return changes
     }
 
-    /// The value that the rows get for each column that it adds, by the column's name in capitals. Only certain ones
-    /// are told.
+    /// Returns the value that existing rows get in each added column, by the column's name in capitals. Columns whose
+    /// value is not certain are left out.
     func addedValues(in table: RemoteTable) -> [String: String?] {
         var values: [String: String?] = [:]
         for case .addsColumn(let name, let value?) in clauses where !altersDefaults {
@@ -288,11 +295,11 @@ struct LoggedAlteration {
         }
     }
 
-    /// Whether the rows that the log has around this statement are read rightly with the present description. They are
-    /// not if the description shows a later statement that has moved columns.
+    /// Whether the row events around this statement are decoded correctly with the table's present description from the
+    /// catalogue. They are not if the description already shows a later statement that has moved columns.
     ///
     /// - Parameter oldIsAhead: whether `old` was taken after this statement. The rows before the statement were then
-    ///   read with it.
+    /// decoded with `old`.
     func fitsDescriptions(_ old: RemoteTable, _ new: RemoteTable, oldIsAhead: Bool) -> Bool {
         // Rows from before a new column are too short for the description, which is noticed. But the server's hidden
         // columns come last, and would pass for new ones.

@@ -1,6 +1,8 @@
-/// An SQL statement that MySQL has written to its binary log as text, such as DDL. Such a statement may change a
-/// captured table without row events, so it is parsed just enough to find the tables that it may touch. Their columns
-/// then come from the catalogue.
+/// An SQL statement that MySQL has written to its binary log as text, such as DDL.
+///
+/// A source follows a table through the log's row events, but a statement such as `TRUNCATE orders` changes the table
+/// without any. So the statement is parsed just enough to tell whether it may write, truncate, replace or alter a given
+/// table. ``StatementEffects`` asks these questions, and the table's new columns then come from the catalogue.
 struct LoggedStatement {
     private let tokens: [StatementToken]
     private let client: ClientSettings
@@ -67,7 +69,8 @@ struct LoggedStatement {
         tokens.contains { $0.isName && names.contains($0.text.uppercased()) }
     }
 
-    /// Whether it may set off one of these triggers, views, routines and foreign keys that leads to the table.
+    /// Whether the statement may set off a chain of `programs` (triggers, views, routines and foreign keys) that leads
+    /// to the table.
     func reaches(_ table: RemoteTable, through programs: [(name: String, body: LoggedStatement)]) -> Bool {
         var (ways, newest): (Set<String>, Set<String>) = ([], [table.name.uppercased()])
         while !newest.isEmpty {

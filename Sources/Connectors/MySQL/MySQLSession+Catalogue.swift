@@ -177,7 +177,7 @@ extension MySQLSession {
         }
     }
 
-    /// Whether the server takes a statement. It throws unless a right is what is missing.
+    /// Runs `statement`, and returns false if the server refuses it for a missing right. Any other error is thrown.
     func may(_ statement: () throws(ConnectorError) -> Void) throws(ConnectorError) -> Bool {
         do throws(ConnectorError) { try statement() } catch {
             guard [1044, 1045, 1142, 1143, 1227].contains(mysql_errno(handle)) else { throw error }

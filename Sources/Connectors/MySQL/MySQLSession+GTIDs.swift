@@ -38,7 +38,7 @@ extension GTIDs {
 /// identify the same point in the log of another server.
 extension MySQLSession {
     func endPosition(server: String) throws(ConnectorError) -> StreamPosition {
-        // This has all origins, but may be older than the place.
+        // MariaDB's state lists all origins, but may be older than the end position that is read next.
         var gtids: GTIDs = GTIDs(listed: isMariaDB ? try row("SELECT @@gtid_binlog_state", count: 1)[0] : "")
         let status: [String] = try logStatus()
         let place: UInt64 = UInt64(status[1]) ?? 0
@@ -50,7 +50,7 @@ extension MySQLSession {
         return StreamPosition(server: server, offset: BinlogStream.offset(file: status[0], place), gtids: gtids)
     }
 
-    /// The offset before which the log has exactly these transactions. nil if there is none.
+    /// Returns the offset before which the binary log has exactly the transactions `wanted`, or nil if there is none.
     func offset(after wanted: GTIDs) throws(ConnectorError) -> UInt64? {
         let all: String = try row(isMariaDB ? "SELECT @@gtid_binlog_state" : "SELECT @@gtid_executed", count: 1)[0]
         guard !wanted.isEmpty, GTIDs(listed: all).has(wanted) else { return nil }

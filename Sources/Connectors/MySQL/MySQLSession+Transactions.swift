@@ -1,7 +1,9 @@
 internal import Actors
 
-/// Lists MySQL's open transactions, so that a ``PollingSource`` does not miss the rows that a slow transaction commits
-/// late. Only a user with the right `PROCESS` sees the statements and transactions of others.
+/// Lists MySQL's open transactions for a ``PollingSource``, which repeatedly selects the rows beyond the last value of
+/// a column such as `updated_at`. A slow transaction can commit a row with an older value than those already read, so
+/// the source must know which transactions are still open. This file also tells why they cannot be seen: for example,
+/// only a user with the right `PROCESS` sees the statements and transactions of others.
 extension MySQLSession {
     private static let statusStatement = "SHOW ENGINE INNODB STATUS"
 
@@ -48,8 +50,8 @@ extension MySQLSession {
             + writers.sorted().map { OpenTransaction(id: $0, stage: 1) }
     }
 
-    /// `information_schema.innodb_trx` would be easier to read. But it is a cache, which is never renewed while anybody
-    /// reads it ten times a second.
+    /// Returns the part of InnoDB's status that lists transactions. `information_schema.innodb_trx` would be easier to
+    /// read. But it is a cache, which is never renewed while anybody reads it ten times a second.
     private func transactionLines() throws(ConnectorError) -> [String] {
         let lines: [String] = try row(Self.statusStatement, count: 3)[2].utf8.split(separator: 0x0A).map {
             String(decoding: $0, as: UTF8.self)

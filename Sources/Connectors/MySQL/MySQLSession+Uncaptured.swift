@@ -41,8 +41,8 @@ extension MySQLSession {
         return nil
     }
 
-    /// Why a source would miss updates or deletions of the table, and what to do. nil if it would not, if it asks for
-    /// inserts only, or if an earlier release has created it.
+    /// Returns why a source would miss updates or deletions of the table, and what to do. It is nil if the source would
+    /// miss none, if it asks for inserts only, or if an earlier version of Dataprism has created it.
     func uncapturedChanges(of table: RemoteTable, for source: TableSchema) throws(ConnectorError) -> String? {
         guard source.rules.refusesUnsafeDefinitions, !source.takesInsertsOnly, table.obstacle == nil else {
             return nil

@@ -4,8 +4,12 @@ internal import CMariaDB
 internal import Dataflow
 internal import Glibc
 
-/// The ``DatabaseSession`` for MySQL and MariaDB: a connection through libmariadb. The library reads no option files
-/// unless it is told to.
+/// One connection to MySQL or MariaDB, through libmariadb.
+///
+/// Database sources and sinks are written once, against ``DatabaseSession``, and this class supplies what is specific
+/// to MySQL. It connects and runs statements, spells SQL in MySQL's dialect, takes the snapshots in which a table is
+/// copied, and builds the column types and upserts that a sink needs. The library reads no option files unless it is
+/// told to.
 final class MySQLSession: DatabaseSession {
     static let product: (connector: String, name: String, port: Int) = ("mysql", "MySQL", 3306)
     static let ownOptions: [ConnectorOption] = []
@@ -50,7 +54,7 @@ final class MySQLSession: DatabaseSession {
             sql_mode = 'STRICT_ALL_TABLES,NO_BACKSLASH_ESCAPES,NO_AUTO_VALUE_ON_ZERO', sql_select_limit = DEFAULT
             """)
         try query("SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED")
-        // A node that stands still must not keep its locks from its successor. MySQL has no such limit.
+        // A Dataprism node that hangs must not keep its locks from the node that takes over. MySQL has no such limit.
         if isMariaDB { try query("SET idle_transaction_timeout = 60") }
     }
 
@@ -109,7 +113,8 @@ final class MySQLSession: DatabaseSession {
     var version: String { String(cString: mysql_get_server_info(handle)) }
     var isMariaDB: Bool { mariadb_connection(handle) != 0 }
 
-    /// MariaDB has only the number that its operator gives it. The stream also knows each file by its time.
+    /// Returns a text that identifies the server. MariaDB has only the number that its operator gives it, so the stream
+    /// also recognises each log file by its time.
     func identity() throws(ConnectorError) -> String {
         try row(isMariaDB ? "SELECT @@server_id" : "SELECT @@server_uuid", count: 1)[0]
     }
@@ -220,7 +225,7 @@ final class MySQLSession: DatabaseSession {
             + " + INTERVAL 1 SECOND"
     }
 
-    /// The expression avoids `md5`, which MySQL 9.6 lacks.
+    /// Returns an SQL expression for the hash of a row's fields. It avoids `md5`, which MySQL 9.6 lacks.
     func hash(of fields: [TableBinding.Field]) -> String {
         let texts: [String] = fields.map { field in
             let name: String = quoted(field.remote.name)
@@ -339,7 +344,8 @@ final class MySQLSession: DatabaseSession {
         }
     }
 
-    /// `MODIFY` forgets all that it does not repeat, such as a default.
+    /// Returns the `ALTER TABLE` clause that gives a column a wider type. It repeats the rest of the column's
+    /// definition, because `MODIFY` drops all that it does not repeat, such as a default.
     func widening(_ column: RemoteColumn, of table: RemoteTable, to type: String) throws(ConnectorError) -> String {
         let head: String = "  \(quoted(column.name)) \(column.declared)"
         let lines: [Substring] = try row("SHOW CREATE TABLE \(name(of: table))", count: 2)[1].split(separator: "\n")
@@ -383,7 +389,8 @@ final class MySQLSession: DatabaseSession {
         return traits
     }
 
-    /// Any unique index may find the old row. If that has another key, a sub-query with two rows fails the statement.
+    /// Returns the clause that turns an `INSERT` into an upsert. MySQL finds the old row through any unique index. If
+    /// that row has another key, a sub-query with two rows makes the statement fail instead of overwriting it.
     func upsertClause(key: [String], others: [String], in table: RemoteTable) -> String {
         let (first, isSame): (String, String) = (
             key[0], key.map { "\($0) <=> VALUES(\($0))" }.joined(separator: " AND ")

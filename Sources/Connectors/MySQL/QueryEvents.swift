@@ -34,7 +34,7 @@ final class QueryEvents {
 
     init(_ session: MySQLSession) { self.session = session }
 
-    /// - Parameter variables: the event's status variables.
+    /// Decodes the statement `bytes` of one event. `variables` are the event's status variables.
     func event(_ bytes: [UInt8], variables: WireCursor, database: String) throws(ConnectorError) -> Event {
         let client: ClientSettings = try settings(in: variables)
         var readings: [[StatementToken]] = [try StatementLexer.tokens(of: bytes, client, convert: convert)]

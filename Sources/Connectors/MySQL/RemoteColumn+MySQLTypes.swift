@@ -1,11 +1,12 @@
 internal import Dataflow
 
-// Recognises the MySQL column types that Dataprism stores as text but must not compare as text: `enum`, `set`, `inet4`
-// and `inet6`.
+// A source stores MySQL's `enum`, `set`, `inet4` and `inet6` values as text. But MySQL does not order them as text:
+// `enum('small','large')` sorts `small` first. This file recognises such columns and names their original type, so that
+// Dataprism does not compare their values as plain text.
 
 extension RemoteColumn {
-    /// See ``ownType``. It is computed, because a capture of MySQL keeps a stored description until the table is
-    /// altered.
+    /// The column's original type (see ``ownType``), or nil if it needs none. It is computed and not stored, because a
+    /// MySQL source keeps a table's stored description until the table is altered.
     var mysqlOwnType: TypeModifier? {
         if declared.hasPrefix("enum(") {
             let texts: [String] =

@@ -1,8 +1,12 @@
 internal import Actors
 internal import Dataflow
 
-/// Decides what an SQL statement in MySQL's binary log, such as `ALTER TABLE` or `TRUNCATE`, means for the captured
-/// tables. A table is copied again unless it is certain that the binary log has an event for each row that changed.
+/// Decides what an SQL statement in MySQL's binary log, such as `ALTER TABLE` or `TRUNCATE`, means for the *captured*
+/// tables: the tables that Dataprism's sources have copied and keep up to date from that log.
+///
+/// Such a statement can change rows without a row event, which would leave Dataprism's copy wrong. So a table is copied
+/// again unless it is certain that the binary log has an event for each row that changed. ``BinlogEvents`` passes each
+/// statement on.
 final class StatementEffects {
     private let session: MySQLSession
     /// The server's triggers, views, routines and foreign keys. The cache is nil until a logged statement needs it, and
@@ -44,7 +48,7 @@ final class StatementEffects {
         tables.copyAgain(table, because: reason)
     }
 
-    /// - Parameter offset: where the statement's transaction begins.
+    /// Applies a logged statement to each captured table. `offset` is where the statement's transaction begins.
     func follow(_ event: QueryEvents.Event, at offset: UInt64, _ tables: CapturedTables) throws(ConnectorError) {
         let statement: LoggedStatement = event.statement
         if !statement.writes { programs = nil } else if programs == nil { programs = try session.programs() }
@@ -84,7 +88,7 @@ final class StatementEffects {
         }
     }
 
-    /// - Parameter state: the table's state before the stream reached the statement.
+    /// Applies an `ALTER TABLE` to a table. `state` is the table's state before the stream reached the statement.
     private func follow(
         _ alteration: LoggedAlteration, of table: CapturedTable, _ state: CaptureState, at offset: UInt64,
         _ tables: CapturedTables
@@ -121,8 +125,8 @@ final class StatementEffects {
         return false
     }
 
-    /// If another index keeps the source's key unique, rows may share a key between the drop of that index and its
-    /// return.
+    /// Whether dropping an index cannot endanger the source's key. If an index other than the primary key keeps that
+    /// key unique, rows may share a key between the drop of that index and its return.
     private func isKeyedByPrimaryKey(_ table: CapturedTable) throws(ConnectorError) -> Bool {
         let key: [String] = table.rows.fields.filter(\.isKey).map(\.remote.name)
         guard let remote: RemoteTable = table.remote, remote.keepsUnique(key) else { return true }

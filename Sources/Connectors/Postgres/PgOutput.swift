@@ -3,7 +3,12 @@ internal import Dataflow
 internal import Glibc
 
 /// Decodes the messages of PostgreSQL's logical replication plug-in `pgoutput`, version 1, and adds their rows to the
-/// captured tables. A ``PostgresStream`` receives the messages and passes them on in order.
+/// *captured* tables: the tables that Dataprism's sources have copied and keep up to date. A ``PostgresStream``
+/// receives the messages and passes them on in order.
+///
+/// The stream may lag behind the catalogue, so the class matches the columns that were sent to the table's present
+/// columns, and has the table copied again if that is not certain. It also fetches the large unchanged values that the
+/// server leaves out of an update, if Dataprism's table may lack them.
 final class PgOutput {
     /// The start of the year 2000, from which the server counts time, in microseconds since 1970.
     static let epoch: Int64 = 946_684_800_000_000
@@ -23,7 +28,7 @@ final class PgOutput {
     private var routes: [UInt32: [Route]] = [:]
     private var last: (id: UInt32, routes: [Route]) = (0, [])
     private var version: Int = -1
-    /// The table that the last message has described. 0 if that was of another kind.
+    /// The id of the table that the last message has described, or 0 if that message was of another kind.
     private var described: UInt32 = 0
     /// The transactions that confirm a ``PartitionFacts/Claim`` when they come, because its partition was named.
     private var awaitedWriters: [(id: UInt32, partition: String, table: CapturedTable)] = []
@@ -72,7 +77,7 @@ final class PgOutput {
 
     var commit: StreamPosition.Commit { StreamPosition.Commit(offset: offset, time: time) }
 
-    /// Returns the offset behind a transaction that the message ends.
+    /// Decodes one message. If it ends a transaction, returns the offset after that transaction.
     func read(_ message: inout WireCursor, into tables: CapturedTables) throws(ConnectorError) -> UInt64? {
         let kind: Unicode.Scalar = Unicode.Scalar(message.byte())
         if kind != "R", kind != "Y" { described = 0 }
@@ -178,7 +183,8 @@ final class PgOutput {
         return found
     }
 
-    /// The stream names the columns as they were called then, and the catalogue may be ahead of it.
+    /// Matches the columns that the stream sends to the table's fields. The stream names the columns as they were
+    /// called at the time of the change, and the catalogue may be ahead of it.
     private func route(to table: CapturedTable, names: [String], _ tables: CapturedTables) -> Route {
         let (now, before): ([RemoteColumn], [RemoteColumn]) = (
             table.remote?.columns.filter(\.isLogged) ?? [], table.state?.sent ?? []
@@ -288,7 +294,8 @@ final class PgOutput {
         return keeps
     }
 
-    /// Our table keeps the values that the server has left out. If it may not have them, the database is asked.
+    /// Adds an update from which the server has left out large unchanged values. Dataprism's table keeps its old values
+    /// for them. If it may not have these values, they are queried from the database.
     private func addIncomplete(to table: CapturedTable, hasFormer: Bool, _ tables: CapturedTables)
         throws(ConnectorError)
     {
@@ -332,7 +339,8 @@ final class PgOutput {
         rows.addUpdate(hasFormer: hasFormer)
     }
 
-    /// The stream may tell a commit a moment before queries see it. Returns false if that takes long.
+    /// Waits until queries see the current transaction, because the stream may deliver a commit a moment earlier.
+    /// Returns false if that takes more than a second.
     private func becomesVisible() throws(ConnectorError) -> Bool {
         let end: ContinuousClock.Instant = .now + .seconds(1)
         while !isVisible, .now < end {

@@ -1,8 +1,9 @@
 internal import Actors
 internal import Dataflow
 
-/// Maps the type of a PostgreSQL column, as the catalogue gives it, to the Dataprism type that holds its values. The
-/// query has already followed domains and one level of array down to a plain type.
+/// Maps the type of a PostgreSQL column, as the catalogue gives it, to the Dataprism type that holds its values. A type
+/// that Dataprism lacks, such as an enum, becomes text. ``PostgresSession`` uses this when it describes a table, and
+/// its query has already followed domains and one level of array down to a plain type.
 struct PostgresColumnType {
     /// The expressions whose values ``init(_:)`` takes. The query must have the columns `type`, `modifier`, `is_array`
     /// and `attcollation`.
@@ -26,7 +27,7 @@ struct PostgresColumnType {
     /// Whether the column's collation takes different texts for equal.
     private let isNondeterministic: Bool
 
-    /// - Parameter values: those of ``expressions``, with an empty text for NULL.
+    /// Parses the values of ``expressions``, in which an empty text stands for NULL.
     init(_ values: [String]) throws(ConnectorError) {
         title = values[0]
         typmod = Int(values[1]) ?? -1
@@ -54,7 +55,8 @@ struct PostgresColumnType {
         }
     }
 
-    /// See ``RemoteColumn/ownType``.
+    /// For a column that is stored as text but does not compare as plain text, its original type. See
+    /// ``RemoteColumn/ownType``.
     var ownType: TypeModifier? {
         guard scalar == .text else { return nil }
         if let labels { return .upstream(UpstreamType(.postgresEnum, name: name, labels: labels)) }

@@ -191,7 +191,8 @@ extension PostgresSession {
         ).map { $0[0]?.split(separator: "\u{1}").map { String($0) } ?? [] }
     }
 
-    /// Renaming a label of an enum changes all rows that have it.
+    /// Returns the labels of the table's enums, by their ids. They are tracked because renaming a label changes all
+    /// rows that have it.
     private func labelVersions(of id: UInt32) throws(ConnectorError) -> [String: String] {
         let rows: [[String?]] = try query(
             """
@@ -281,12 +282,13 @@ extension PostgresSession {
         return missing + ["only the owner may publish \(table.fullName): \(mending) in the option publication"]
     }
 
-    /// The server refuses to update a published table that has no identity.
+    /// Returns the advice that must precede publishing a table without a replica identity, because the server refuses
+    /// to update such a table once it is published.
     private func before(publishing table: RemoteTable) -> String {
         table.identity.isEmpty ? "run ALTER TABLE \(name(of: table)) REPLICA IDENTITY FULL, then " : ""
     }
 
-    /// What is wrong with a publication of the database's owner. nil if it has all changes of the table.
+    /// Returns what is wrong with a publication that the user has named, or nil if it has all changes of the table.
     func lacks(_ table: RemoteTable, in publication: String) throws(ConnectorError) -> String? {
         let found: [String?]? = try query(
             """

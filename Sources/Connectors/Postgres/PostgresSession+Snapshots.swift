@@ -1,7 +1,8 @@
 internal import Actors
 
-/// Takes the snapshots in which a PostgreSQL table is copied, and finds out which transactions each snapshot sees. The
-/// copy needs that to know which changes from the stream its rows already contain.
+/// A source copies a PostgreSQL table with queries while it also receives the table's changes from the replication
+/// stream. To combine the two, it must know which changes the copied rows already contain. These methods begin and end
+/// the snapshots in which the rows are read, and tell which transactions each snapshot sees.
 extension PostgresSession {
     /// How often a standby is asked for a snapshot without running transactions.
     private static let triesMax: Int = 200

@@ -1,8 +1,11 @@
 internal import Actors
 
-/// Lists PostgreSQL's open transactions, so that a ``PollingSource`` does not miss the rows that a slow transaction
-/// commits late. Every user may read `pg_locks`, where each transaction holds a lock on its own virtual id from its
-/// beginning.
+/// Lists PostgreSQL's open transactions for a ``PollingSource``, which repeatedly selects the rows beyond the last
+/// value of a column such as `updated_at`. A slow transaction can commit a row with an older value than those already
+/// read, so the source must know which transactions are still open. This file also tells why they cannot be seen, as on
+/// a standby.
+///
+/// Every user may read `pg_locks`, where each transaction holds a lock on its own virtual id from its beginning.
 extension PostgresSession {
     func whyTransactionsAreHidden(_ table: RemoteTable) throws(ConnectorError) -> String? {
         // The table itself, its partitions and children, and whatever a view reads.

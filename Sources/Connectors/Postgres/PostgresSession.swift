@@ -4,8 +4,12 @@ internal import CPQ
 internal import Dataflow
 internal import Glibc
 
-/// The ``DatabaseSession`` for PostgreSQL: a connection through libpq. The session never blocks inside the library, so
-/// that it notices when its task is cancelled.
+/// One connection to PostgreSQL, through libpq.
+///
+/// Database sources and sinks are written once, against ``DatabaseSession``, and this class supplies what is specific
+/// to PostgreSQL. It connects and runs statements, reads rows with `COPY`, spells SQL in PostgreSQL's dialect, and
+/// builds the column types and upserts that a sink needs. The session never blocks inside the library, so that it
+/// notices when its task is cancelled.
 final class PostgresSession: DatabaseSession {
     static let product: (connector: String, name: String, port: Int) = ("postgres", "PostgreSQL", 5432)
     static let ownOptions: [ConnectorOption] = [
@@ -26,7 +30,8 @@ final class PostgresSession: DatabaseSession {
     /// The time zone that the server gives its sessions.
     private var zone: String = "UTC"
 
-    /// The place of files that libpq must not look for in the node's home.
+    /// A path that cannot exist. It is given for optional files, so that libpq does not look for them in the node's
+    /// home folder.
     private static let nowhere: String = "/dev/null/none"
 
     convenience init(_ access: DatabaseAccess, hosts: [String]) throws(ConnectorError) {
@@ -91,7 +96,8 @@ final class PostgresSession: DatabaseSession {
         var settings: [String] = ["statement_timeout = 0"]
         if PQserverVersion(handle) >= 170_000 { settings.insert("transaction_timeout = 0", at: 0) }
         if PQserverVersion(handle) >= 140_000 { settings.append("idle_session_timeout = 0") }
-        // A node that stands still must not keep its locks from its successor, or from the database's users.
+        // A Dataprism node that hangs must not keep its locks from the node that takes over, or from the database's
+        // users.
         settings.append("idle_in_transaction_session_timeout = \(replicates ? "0" : "'1min'")")
         // A new slot waits for all open transactions. It holds no lock meanwhile.
         if replicates { settings.append("lock_timeout = 0") }

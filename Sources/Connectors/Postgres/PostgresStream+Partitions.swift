@@ -1,7 +1,11 @@
 internal import Actors
 
-/// Proves that a partition of a captured PostgreSQL table was empty when it was attached or removed. The write-ahead
-/// log does not show the rows that come or go with a partition, so without this proof the table must be copied again.
+/// Avoids copying a whole PostgreSQL table again when somebody attaches or removes an empty partition.
+///
+/// A source follows a table through the write-ahead log, which does not show the rows that come or go with a partition.
+/// So such a change needs a new copy, unless the partition is proved to have been empty. These methods inspect the
+/// partitions' files for that proof, and remember which partitions are empty. A proof that the stream must still
+/// confirm is stored as a *claim* (``PartitionFacts/Claim``).
 extension PostgresStream {
     /// What a partition's file shows.
     private struct Inspection {
@@ -84,8 +88,8 @@ extension PostgresStream {
         return found
     }
 
-    /// The transaction that wrote the first row that a partition has ever had, if it began after the one that attached
-    /// it.
+    /// Returns the transaction that wrote the first row that a partition has ever had, if it began after the
+    /// transaction that attached the partition.
     ///
     /// That row has the first place of the first page, until `VACUUM` frees the place, which also sets `relpages`.
     private func firstWriter(of id: String, named name: String, in table: RemoteTable) throws(ConnectorError) -> UInt32?

@@ -36,7 +36,7 @@ extension PostgresStream {
             "another installation holds the slot \(slot), and has read more of it than this one")
     }
 
-    /// Returns why the slot cannot continue from a position, or nil if it can.
+    /// Returns why the slot cannot continue from the position `known`, or nil if it can.
     func loss(at known: StreamPosition?) throws(ConnectorError) -> String? {
         let lost: String =
             "the replication slot was lost or given up at the limit \(SlotLimit.option.name), with changes that were not read"
@@ -106,9 +106,10 @@ extension PostgresStream {
         ).first?[0].flatMap { Int64($0) }
     }
 
-    /// Drops the slot, unless somebody reads it, or has read more of it than our log has. Returns whether it did.
+    /// Drops the slot, unless somebody reads it, or has confirmed more of it than Dataprism has stored. Returns whether
+    /// the slot was dropped.
     ///
-    /// - Parameter offset: how far our log has the stream. nil if it has nothing of this slot.
+    /// - Parameter offset: how far Dataprism has stored the stream. nil if it has nothing of this slot.
     func giveUpSlot(readUpTo offset: UInt64?) throws(ConnectorError) -> Bool {
         try !session.query(
             """
@@ -151,7 +152,8 @@ extension PostgresStream {
     }
 }
 
-/// How much of its log a server may keep for sources that do not read.
+/// The option `max_slot_size`. A replication slot makes PostgreSQL keep its write-ahead log, so a paused source could
+/// fill the server's disk. Beyond this limit, the source gives its slot up.
 enum SlotLimit {
     static let option = ConnectorOption(
         "max_slot_size", .text,

@@ -3,8 +3,12 @@ internal import CPQ
 internal import Dataflow
 internal import Log
 
-/// The ``ChangeStream`` for PostgreSQL. It reads the changes from a logical replication slot, and ``PgOutput`` decodes
-/// them. The stream also manages the slot and, unless the user has named a publication, the publications.
+/// The ``ChangeStream`` through which sources follow the changes of PostgreSQL tables. It reads the changes from a
+/// logical replication slot, ``PgOutput`` decodes them, and the stream confirms its progress to the server.
+///
+/// The stream also manages the slot and, unless the user has named a publication, the publications. PostgreSQL does not
+/// report `ALTER` statements in the stream, so this class provides *fingerprints*: texts that change when a table's
+/// entries in the catalogue do. A *look* is one such check of the catalogue.
 final class PostgresStream: ChangeStream {
     let session: PostgresSession
     let slot: String
@@ -21,7 +25,7 @@ final class PostgresStream: ChangeStream {
     private var needsNewSender: Bool = false
     /// A note that the next read adds to the source's status.
     var pendingNote: String?
-    /// What the last look for lost keys, and the last look at the fingerprints, may not have seen.
+    /// The transactions that the last check for lost keys, and the last check of the fingerprints, may not have seen.
     private var unseenByKeys = UnseenTransactions()
     private var unseenByTables = UnseenTransactions()
     private(set) var position: StreamPosition = StreamPosition(server: "", offset: 0)
@@ -109,8 +113,8 @@ final class PostgresStream: ChangeStream {
 
     func checkServer() throws(ConnectorError) { needsNewSender = try changeOfFailover() != nil }
 
-    /// Mends a publication that an earlier release, or an earlier version of the server, has made. PostgreSQL 18
-    /// refuses to update a table if its replica identity has a generated column that the publication leaves out.
+    /// Mends a publication that an earlier version of Dataprism, or of the server, has made. PostgreSQL 18 refuses to
+    /// update a table if its replica identity has a generated column that the publication leaves out.
     ///
     /// The publication has the same changes as before, so no table needs a new copy. Its comment tells ``inclusion``
     /// that.
@@ -124,7 +128,8 @@ final class PostgresStream: ChangeStream {
         try session.query("COMMENT ON PUBLICATION \(own) IS 'Version \(after) continues version \(before)'; COMMIT")
     }
 
-    /// A standby has the identity and the offsets of its primary.
+    /// No position needs translating after a failover, because a standby has the identity and the offsets of its
+    /// primary.
     func find(_ other: StreamPosition, on server: String) -> StreamPosition? { nil }
 
     func remove() async throws(ConnectorError) {
@@ -160,7 +165,8 @@ final class PostgresStream: ChangeStream {
         """
     }
 
-    /// The versions of the catalogue's rows also show a change that was undone.
+    /// Prepares the query for the tables' fingerprints. It uses the versions of the catalogue's rows, which also show a
+    /// change that was undone.
     private var fingerprintsStatement: String {
         """
         PREPARE fingerprints (oid[]) AS SELECT concat_ws('/', c.oid, \(inclusion), \(publishedParent),

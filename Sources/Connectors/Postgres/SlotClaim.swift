@@ -1,10 +1,12 @@
 internal import Actors
 internal import Dataflow
 
-/// Records which PostgreSQL replication slot belongs to a capture (the change data capture of one connection).
+/// Records which PostgreSQL replication slot belongs to the sources of one connection, and renames the slot when the
+/// user changes the option `slot`.
 ///
-/// A slot name that the user chooses may be the name of another program's slot. So Dataprism's log records that the
-/// name was free before the slot is created, and no other slot is ever read or dropped.
+/// A name that the user chooses may be the name of another program's slot, and reading or dropping that slot would
+/// destroy the program's position. So before the slot is created, Dataprism durably records that the name was free. No
+/// other slot is ever read or dropped.
 struct SlotClaim {
     /// The claim as the log stores it. This is a stored format.
     private struct Stored: Codable {
@@ -15,7 +17,8 @@ struct SlotClaim {
     }
 
     private var stored: Stored
-    /// No other source has this name. The publications always have it.
+    /// The default name, which no other source has. The publications always have this name, whatever the slot is
+    /// called.
     private let standard: String
 
     private static let position: String = "slot"

@@ -1,9 +1,10 @@
-/// Finds out from a PostgreSQL change stream whether the catalogue may have changed since the last *look*, which is the
-/// last time that the captured tables were checked for alterations.
+/// Tells a PostgreSQL source when it must check again whether its tables were altered, so that it need not query the
+/// catalogue all the time. Such a check is called a *look*.
 ///
-/// The stream does not report `ALTER` statements, and leaves out each transaction that has changed no published row.
-/// But such a transaction leaves a gap among the ids of the other transactions, or moves the stream beyond the last
-/// commit that was reported.
+/// The replication stream does not report `ALTER` statements, and leaves out each transaction that has changed no
+/// published row. But such a transaction leaves a gap among the ids of the other transactions, or moves the stream
+/// beyond the last commit that was reported. ``PostgresStream`` reports commits and progress to this type, which
+/// watches for these traces. The file also parses PostgreSQL's snapshots.
 struct UnseenTransactions {
     typealias Instant = ContinuousClock.Instant
 
@@ -29,7 +30,7 @@ struct UnseenTransactions {
 
     /// The first id that neither the last look nor the stream knows of.
     private var next: UInt32 = 0
-    /// The transactions that ran during the last look, and that the stream has not told since.
+    /// The transactions that ran during the last look, and that the stream has not delivered since.
     private var running: Set<UInt32> = []
     /// The later ids that the stream has passed over, and since when.
     private var gaps: [UInt32: Instant] = [:]
@@ -55,7 +56,7 @@ struct UnseenTransactions {
         return [neededSince, aheadSince, gaps.values.min(), ended].compactMap(\.self).min()
     }
 
-    /// Whether a transaction that the last look has not seen may have committed before the last one that was told.
+    /// Whether a transaction that the last look has not seen may have committed before the last delivered transaction.
     var mayPrecedeLastCommit: Bool { neededSince != nil || !gaps.isEmpty || !running.isEmpty }
 
     mutating func noteLook(_ horizon: Horizon, at offset: UInt64) {

@@ -12,10 +12,11 @@ struct RedisCommands: RecordFormat {
     private let valueColumn: Int?
     /// How long a key lasts, in milliseconds.
     let expiry: [UInt8]?
-    /// Why two rows may get the same key. Only a sink that a release up to 0.6.0 has created can have such a key.
-    /// Its definition stays valid, but the sink stops.
+    /// Why two rows may get the same key. Only a sink that a version of Dataprism up to 0.6.0 has created can have such
+    /// a key. Its definition stays valid, but the sink stops.
     let collision: String?
-    /// If set, it only deletes the key that a row had before values were escaped, unless that is its present key.
+    /// If set, a row's only command deletes the key that the row had before values were escaped, unless that is its
+    /// present key.
     var removesUnescapedKeys: Bool = false
 
     private static let backslash = UInt8(ascii: "\\")
@@ -160,8 +161,8 @@ struct RedisCommands: RecordFormat {
 
         /// Builds the row's key. Separators and NULLs are escaped, so that different rows get different keys.
         ///
-        /// - Parameter isFormer: whether to build the key that releases up to 0.6.0 gave the row. They escaped only
-        /// colons in texts.
+        /// - Parameter isFormer: whether to build the key that versions of Dataprism up to 0.6.0 gave the row. They
+        /// escaped only colons in texts.
         private func setKey(_ columns: [Column], _ row: Int, isFormer: Bool = false) {
             var key: [UInt8] = exchange(&self.key, with: [])
             key.removeAll(keepingCapacity: true)

@@ -1,13 +1,14 @@
 internal import Actors
 internal import Dataflow
 
-/// The sink for Redis. It stores each slice of a batch in one transaction, together with a marker that says how much of
-/// which batch Redis has.
+/// The sink that keeps the rows of a table or view in Redis, each under its own key.
 ///
-/// The transaction watches the marker's key. So a node that was replaced cannot write older rows over newer rows, and
-/// the sink notices if Redis has lost what it had confirmed.
+/// A batch of changes is cut into *slices* of limited size. Each slice is stored in one Redis transaction, together
+/// with a *marker*: an extra key that says how many slices of which batch Redis has. After a crash, the sink continues
+/// from there. The transaction watches the marker's key. So a node that was replaced cannot write older rows over newer
+/// rows, and the sink notices if Redis has lost what it had confirmed.
 actor RedisSink: SinkTarget {
-    /// What the log notes of a batch, and what the marker says.
+    /// A batch's identity and progress, as both Dataprism's log and the marker's key store them.
     private struct Marker {
         /// A name that all batches share since the sink first wrote all rows.
         var series: Substring

@@ -4,10 +4,11 @@ internal import Foundation
 internal import NIOCore
 internal import NIOHTTP1
 
-/// Provides the key that signs requests to AWS, and reads the key again before it expires.
+/// Provides the access key that signs requests to AWS, and fetches a new key before a temporary key expires.
 ///
-/// The key comes from the one source that the operator names. No other source is probed, and no address of a metadata
-/// service is built in.
+/// The key comes from environment variables, a profile, a web identity, a container's role or an instance's role. Only
+/// the one source that the operator names is used. No other source is probed, and no address of a metadata service is
+/// built in.
 actor AWSCredentials {
     struct Key: Sendable, Equatable {
         var id: String
@@ -36,7 +37,7 @@ actor AWSCredentials {
 
     init(_ key: Key, route: S3Route) { (source, self.route) = (.fixed(key), route) }
 
-    /// - Parameter settings: those of the profile.
+    /// Chooses the key's source from the environment `variables` and the profile's `settings`.
     init(
         _ variables: [String: String], _ profile: AWSProfile, settings: [String: String], region: String,
         route: S3Route
@@ -98,7 +99,8 @@ actor AWSCredentials {
         return Key(id: id, secret: secret, token: settings["aws_session_token"])
     }
 
-    /// - Parameter refused: a key that the bucket has just refused. It may have been withdrawn early.
+    /// Returns a valid key. `refused` is a key that the bucket has just refused, and that may have been withdrawn
+    /// early.
     func key(after refused: Key? = nil) async throws(ConnectorError) -> Key {
         if let known, known.key != refused, .now < known.renewal { return known.key }
         do throws(ConnectorError) {
@@ -160,7 +162,8 @@ actor AWSCredentials {
         return try key(from: service) { fields?[$0] as? String }
     }
 
-    /// The message leaves the answer out, because it may have a secret.
+    /// Reads a key and its lifetime from a service's answer. The error leaves the answer out, because it may have a
+    /// secret.
     private static func key(from service: String, _ field: (String) -> String?) throws(ConnectorError) -> (Key, Double?)
     {
         guard let id = field("AccessKeyId"), let secret = field("SecretAccessKey") else {
@@ -170,7 +173,8 @@ actor AWSCredentials {
         return (Key(id: id, secret: secret, token: field("Token")), end?.timeIntervalSinceNow ?? earlySeconds)
     }
 
-    /// - Parameter route: nil for a service of this machine, which no proxy can reach.
+    /// Sends a request for a key, and returns the answer's text. `route` is nil for a service of this machine, which no
+    /// proxy can reach.
     private func ask(
         _ method: HTTPMethod, _ url: String, _ headers: [String: String], body: String? = nil, on route: S3Route? = nil
     ) async throws(ConnectorError) -> String {

@@ -77,7 +77,7 @@ package struct S3Bucket: SnapshotBucket {
         try await get(name, to: path, tag: nil)
     }
 
-    /// - Parameter tag: it fails if the object no longer has this ETag.
+    /// Downloads an object to the file `path`. It fails if `tag` is given and the object no longer has that ETag.
     func get(_ name: String, to path: String, tag: String?) async throws(SnapshotError) {
         let file = try await onDisk(path) {
             _ = FileManager.default.createFile(atPath: path, contents: nil, attributes: [.posixPermissions: 0o600])

@@ -24,14 +24,14 @@ package struct S3Location: Sendable {
     /// The credentials for each environment, so that all users of a role share its key.
     private static let chains = Mutex<[[String: String]: AWSCredentials]>([:])
 
-    /// Where the key comes from for a request to any service.
+    /// Returns a location of which only the credentials and the region matter, for a request to any service of AWS.
     ///
-    /// - Parameter key: nil for the node's own.
+    /// - Parameter key: nil for the node's own key.
     static func ofService(key: AWSCredentials.Key?) throws(ConnectorError) -> S3Location {
         try S3Location("s3://any", environment: ProcessInfo.processInfo.environment, key: key)
     }
 
-    /// - Parameter key: if it is given, no profile is read. With an empty id, requests are not signed.
+    /// Parses the address. If `key` is given, no profile is read. With an empty id in `key`, requests are not signed.
     init(_ address: String, environment: [String: String], key: AWSCredentials.Key?) throws(ConnectorError) {
         let parts = address.dropFirst("s3://".count).split(separator: "/")
         // The message leaves the address out, because it may have a password.

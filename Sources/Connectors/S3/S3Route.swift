@@ -9,14 +9,14 @@ internal import Synchronization
 /// with the same settings share their HTTP clients.
 struct S3Route: Hashable, Sendable {
     private var proxy: HTTPClient.Configuration.Proxy?
-    /// A file with the only authorities, and one with some besides the system's.
+    /// The file with the only trusted authorities, and a file with authorities that are trusted besides the system's.
     private let onlyAuthorities: String?
     private let moreAuthorities: String?
 
     /// The clients for each route. They are kept here because a client must not end before the process does.
     private static let clients = Mutex<[S3Route: HostClients]>([:])
 
-    /// - Parameter usesTLS: whether the files of authorities must be readable now.
+    /// Reads the settings from the environment. With `usesTLS`, the files of authorities must be readable now.
     init(_ variables: [String: String], bundle: String?, usesTLS: Bool) throws(ConnectorError) {
         onlyAuthorities = variables["AWS_CA_BUNDLE"] ?? bundle
         moreAuthorities = onlyAuthorities == nil ? variables["SSL_CERT_FILE"] : nil

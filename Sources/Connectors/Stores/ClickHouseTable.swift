@@ -3,9 +3,13 @@ internal import Dataflow
 internal import Log
 internal import Reading
 
-/// The ``VersionedStore`` for ClickHouse, which creates, writes and reads back a sink's table over HTTP. If the rows
-/// have a key, the table is a `ReplacingMergeTree`, in which a deletion is written as a row. Otherwise it is a
-/// `MergeTree` that recognises and drops a repeated insert.
+/// Creates, writes and reads back the ClickHouse table of a sink, over HTTP. ``StoreSink`` drives it through the
+/// protocol ``VersionedStore``.
+///
+/// ClickHouse has no transactions, so a batch may be sent twice after a crash. If the rows have a key, the table is a
+/// `ReplacingMergeTree`, in which the highest version of a key counts and a deletion is written as a row. Otherwise it
+/// is a `MergeTree` that recognises and drops a repeated insert. The sink's progress (its *mark*) is kept in a second
+/// table. Rows are read back when `VERIFY` compares the table with the sink's input.
 struct ClickHouseTable: VersionedStore {
     static let product: (connector: String, name: String, target: ConnectorOption) = (
         "clickhouse", "ClickHouse",
@@ -165,7 +169,7 @@ struct ClickHouseTable: VersionedStore {
         )
     }
 
-    /// The alterations that the table needs for a later input of the sink. The server cannot widen a key.
+    /// The alterations that the table needs after the sink's columns have changed. The server cannot widen a key.
     private var alterations: [String] {
         guard sink.input != nil, server.options.isOn(ConnectorOption.followColumns.name) else { return [] }
         return zip(sink.columns, types).compactMap { column, type in

@@ -2,8 +2,13 @@ internal import Actors
 internal import Dataflow
 internal import Reading
 
-/// The ``VersionedStore`` for OpenSearch, which creates, writes and reads back a sink's index over HTTP. Each row is a
-/// document. The document's id is the row's key, and its external version is the version of the row's batch.
+/// Creates, writes and reads back the OpenSearch index of a sink, over HTTP. ``StoreSink`` drives it through the
+/// protocol ``VersionedStore``.
+///
+/// Each row is a document, whose id is the row's key. OpenSearch has no transactions, so a batch may be sent twice or
+/// late. Therefore a document's external version is the version of its batch, and an older batch overwrites nothing.
+/// The sink's progress (its *mark*) is kept in a second index. Documents are read back when `VERIFY` compares the index
+/// with the sink's input.
 struct OpenSearchIndex: VersionedStore {
     static let product: (connector: String, name: String, target: ConnectorOption) = (
         "opensearch", "OpenSearch", ConnectorOption("index", .text, "The index.", example: "index = 'products'")
@@ -14,7 +19,7 @@ struct OpenSearchIndex: VersionedStore {
     private let server: StoreServer
     private let name: String
 
-    /// The name of an index cannot begin with an underscore.
+    /// The index with the sinks' marks. Its name has no leading underscore, because OpenSearch forbids that.
     private static let marks: String = "dataprism_sinks"
     private static let pageRows: Int = 1_000
 
@@ -97,7 +102,7 @@ struct OpenSearchIndex: VersionedStore {
             return
         }
         let own: [UInt8] = Self.list("$", in: found).first ?? []
-        // Its owner has chosen which fields there are.
+        // If the mapping is not dynamic, the index's owner has chosen which fields there are, so none is added.
         guard FieldPath.text("mappings.dynamic", in: own) ?? "true" == "true" else { return }
         let new: [String] = sink.columns.filter { FieldPath.text("mappings.properties.\($0.name)", in: own) == nil }.map
         {

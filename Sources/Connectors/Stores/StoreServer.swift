@@ -52,7 +52,8 @@ struct StoreServer: Sendable {
         return failure("it answers \(answer.status): \(reason.prefix(400))")
     }
 
-    /// - Parameter take: gets a good answer's body as it grows, and removes what it has used.
+    /// Sends a request, and returns the answer. `take` gets a good answer's body as it grows, and removes what it has
+    /// used.
     func ask(
         _ method: String, _ path: String, _ body: [UInt8] = [], type: String = "application/json",
         take: (@Sendable (inout [UInt8]) -> Void)? = nil

@@ -2,11 +2,14 @@ internal import Actors
 internal import Dataflow
 internal import Log
 
-/// The sink for servers without transactions, ClickHouse and OpenSearch (see ``VersionedStore``). It writes a batch
-/// slice by slice, and records each slice in a ``StoreMarker`` on the server, so that it can continue after a crash.
-/// The marker also names a few recent rows, the *witness*, whose absence shows that the target was emptied or restored.
+/// The sink for servers without transactions, ClickHouse and OpenSearch (see ``VersionedStore``).
+///
+/// Each batch of changed rows gets a version, which makes writing it twice harmless, and is cut into *slices* that fit
+/// one request. After each slice, the sink stores its progress on the server in a *mark* (``StoreMarker``), so that it
+/// can continue after a crash. The mark also names a few recent rows, the *witness*, whose absence shows that somebody
+/// has emptied or restored the target.
 actor StoreSink: SinkTarget {
-    /// What the log keeps of a batch: its version, that of the batch before or 0, and the number of its slices.
+    /// What Dataprism's log keeps of a batch: its version, that of the batch before or 0, and the number of its slices.
     private struct Note {
         let (version, previous): (Int64, Int64)
         let slices: Int

@@ -2,10 +2,13 @@ internal import Actors
 internal import Dataflow
 internal import Reading
 
-/// A sink's table in a server without transactions, such as ClickHouse or OpenSearch.
+/// A sink's table in a server without transactions, such as ClickHouse or OpenSearch. ``StoreSink`` writes through this
+/// protocol. The file also has the *mark* in which the server keeps a sink's progress (``StoreMarker``), and the
+/// connector that makes these sinks (``StoreConnector``).
 ///
-/// Each row is written with a version, and for each key the row with the highest version counts. So a batch may safely
-/// be written twice, and a node that was replaced overwrites nothing (decision 83).
+/// After a crash, a sink may send a batch again. So each row is written with a version, and for each key the row with
+/// the highest version counts. A batch may then safely be written twice, and a node that was replaced overwrites
+/// nothing (decision 83).
 protocol VersionedStore: Sendable {
     /// The name of the connector, the name of the product, and the option that names the table.
     static var product: (connector: String, name: String, target: ConnectorOption) { get }
@@ -15,7 +18,7 @@ protocol VersionedStore: Sendable {
 
     init(_ sink: SinkDefinition, _ name: String, _ server: StoreServer)
 
-    /// Why the sink cannot write to the table as it is. It changes nothing.
+    /// Returns why the sink cannot write to the table as it is, or nil if it can. The check changes nothing.
     func problem() async throws(ConnectorError) -> String?
     /// Whether the table exists, and has a row that is not deleted.
     func hasRows() async throws(ConnectorError) -> Bool
@@ -24,7 +27,7 @@ protocol VersionedStore: Sendable {
     /// How ``write(_:in:version:slice:)`` takes rows, once it is open.
     var format: any RecordFormat { get }
 
-    /// Returns why one of the rows is refused. nil if the server has kept all.
+    /// Writes rows. Returns why one of them is refused, or nil if the server has kept all.
     func write(_ rows: SinkRows, in range: Range<Int>, version: Int64, slice: Int) async throws(ConnectorError)
         -> String?
     /// Whether the table still has one of these rows, or a later version of it.
@@ -88,7 +91,7 @@ struct StoreConnector<Store: VersionedStore>: ComparingConnector {
         ]
         guard case .sink(let sink) = probe.subject else { return findings }
         findings.missing = [sink.lackOfKey, try await store(sink, probe.options).problem()].compactMap(\.self)
-        // It adds columns itself when it gets another input.
+        // The sink adds missing columns itself when its input has changed, so these are no mismatch.
         let follows: Bool = sink.input != nil && probe.options.text(ConnectorOption.followColumns.name) != "false"
         findings.schemaMismatches = findings.missing.filter { !follows || !$0.contains("has no column") }
         return findings

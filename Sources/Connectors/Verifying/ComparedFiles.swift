@@ -3,8 +3,9 @@ internal import Dataflow
 internal import Log
 internal import Reading
 
-// Lets `VERIFY` compare a source or a sink with the files in a folder or the objects in a bucket. The files are read
-// completely, and the last record of each key counts as that key's row.
+// The statement `VERIFY` checks that a source's table, or a sink's output, agrees with the outside system. This file
+// supplies the outside system's side for files in a folder and objects in a bucket. The files are read completely, and
+// the last record of each key counts as that key's row. For a sink, a repair writes the differences as one more file.
 
 extension FileConnector: ComparingConnector {
     func remoteSide(of table: FedTable, columns: Int, positions: [String: [UInt8]]) async throws(ConnectorError)
@@ -13,7 +14,7 @@ extension FileConnector: ComparingConnector {
         let files: TableFiles = TableFiles(table.schema, format: table.context.format, in: folders)
         let options: OptionValues = table.context.options
         let (pattern, isDocument): (String, Bool) = (options.text("path") ?? "", options.text("mode") == "document")
-        // Logs that grow side by side have no order.
+        // Log files that grow side by side have no order among them, so they all get the same rank.
         let grows: Bool = options.isOn("follow") && !isDocument
         var side: ScannedSide = ScannedSide(key: table.schema.primaryKey) { visit throws(ConnectorError) in
             let paths: [String] = try files.folders.files(matching: pattern).filter { FoundFile($0)?.isRegular == true }
@@ -44,7 +45,8 @@ extension FileConnector: ComparingConnector {
         }
         side.projection = sink.projection
         var mender: SinkDefinition = sink
-        // Unlike a whole sink, a task never takes a new folder for its own.
+        // The repair runs as a task of the sink, because unlike a whole sink, a task never claims a new folder as its
+        // own.
         mender.task = 0
         side.applyRepair(through: mender, registry)
         return side
@@ -82,7 +84,7 @@ extension BucketConnector: ComparingConnector {
         return side
     }
 
-    /// - Parameter rank: nil leaves an object out.
+    /// Returns the side that scans a bucket's objects. `rank` orders the objects by age, and nil leaves an object out.
     private func objects(
         _ table: TableSchema, _ format: any RecordFormat, _ options: OptionValues, columns: Int,
         rank: @escaping @Sendable (BucketObject) -> Int?

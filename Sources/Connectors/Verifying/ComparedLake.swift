@@ -2,8 +2,9 @@ internal import Actors
 internal import Dataflow
 internal import Lake
 
-// Lets `VERIFY` compare a source or a sink with the current snapshot of an Iceberg table. Single rows of such a table
-// are not repaired: a sink must write the table anew.
+// The statement `VERIFY` checks that a source's table, or a sink's output, agrees with the outside system. This file
+// supplies the outside system's side for Iceberg, by reading the rows of the table's current snapshot. Single rows of
+// such a table are not repaired: a sink must write the table anew.
 
 extension IcebergConnector: ComparingConnector {
     func remoteSide(of table: FedTable, columns: Int, positions: [String: [UInt8]]) throws(ConnectorError)

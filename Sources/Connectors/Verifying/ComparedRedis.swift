@@ -2,8 +2,9 @@ internal import Actors
 internal import Dataflow
 internal import Reading
 
-/// Lets `VERIFY` compare a sink with Redis, and repair the differences. Keys and values are compared as Redis stores
-/// them, because they cannot be turned back into rows. A Redis hash is compared as a JSON object.
+/// The statement `VERIFY` checks that a sink's target has the rows that it should have. This extension scans a sink's
+/// keys in Redis for that, and repairs the differences. Keys and values are compared as Redis stores them, because they
+/// cannot be turned back into rows. A Redis hash is compared as a JSON object.
 extension RedisConnector: ComparingConnector {
     /// About how many keys one request has.
     private static let pageKeys: Int = 1_000

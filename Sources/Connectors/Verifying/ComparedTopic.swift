@@ -3,8 +3,9 @@ internal import Dataflow
 internal import Log
 internal import Reading
 
-/// Lets `VERIFY` compare a source or a sink with its Kafka topic. The topic is read completely, and the last record of
-/// each key counts as that key's row.
+/// The statement `VERIFY` checks that a source's table, or a sink's output, agrees with the outside system. This
+/// extension supplies the outside system's side for Kafka. The topic is read completely, and the last record of each
+/// key counts as that key's row. For a sink, a repair appends the differences to the topic.
 extension KafkaConnector: ComparingConnector {
     /// How long reading may stand still, as at an open transaction.
     private static let stallMax: Duration = .seconds(30)

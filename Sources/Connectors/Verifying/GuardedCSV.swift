@@ -2,8 +2,9 @@ internal import Actors
 internal import Dataflow
 internal import Reading
 
-/// Lets `VERIFY` read back the CSV of a sink with the option `spreadsheet`. Such a sink puts `'` before each value that
-/// a spreadsheet would run as a formula, and this format removes these marks again.
+/// Reads back the CSV files of a sink with the option `spreadsheet`, so that the statement `VERIFY` can compare them
+/// with the sink's rows. Such a sink puts the mark `'` before each value that a spreadsheet would run as a formula, so
+/// `=1+1` is written as `'=1+1`. This format removes these marks again.
 ///
 /// A value that itself begins with such a mark looks the same in the file. So a comparison removes the mark from
 /// Dataprism's own rows, too.

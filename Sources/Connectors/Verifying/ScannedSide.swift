@@ -4,11 +4,16 @@ internal import Log
 internal import Reading
 internal import Synchronization
 
-/// The outside system's side when `VERIFY` compares a table with its copy, for a system that cannot compute checksums
-/// and must therefore be read completely, such as files, Kafka or Redis. A connector supplies the scan, and this type
-/// keeps a hash of each key's last row in memory to find the differences.
+/// Finds the rows in which an outside system differs from a source's table or a sink's input, for the statement
+/// `VERIFY`.
+///
+/// A database can compute checksums of its rows, but files, Kafka and Redis cannot, so they must be read completely. A
+/// connector supplies that scan. This type keeps a hash of each key's last row in memory, in several passes if there
+/// are too many keys, and compares Dataprism's rows with these hashes. The extensions below read a sink's output back,
+/// and repair differences by writing them through the sink's connector.
 struct ScannedSide: RemoteSide {
-    /// Where rows are from. Those of one split come in order, and a higher rank is later.
+    /// Where scanned rows are from, which decides a key's last row. A split is one file or partition, whose rows come
+    /// in order. Among splits, a higher rank is later.
     struct Location: Sendable {
         var split: Int = 0
         var rank: Int = 0
@@ -138,7 +143,8 @@ struct ScannedSide: RemoteSide {
 }
 
 extension ScannedSide {
-    /// Has a target of this sink write the differences, as a batch that no log records. Its writer is negative.
+    /// Makes repairs write the differences through a new target of this sink, as a batch that Dataprism's log does not
+    /// record. A negative writer number marks the batch as a repair.
     mutating func applyRepair(through sink: SinkDefinition, _ registry: ConnectorRegistry) {
         applyRepair = { differences, epoch async throws(ConnectorError) in
             var sink: SinkDefinition = sink
@@ -177,7 +183,7 @@ extension SinkDefinition {
 
     private var marksFormulas: Bool { OptionValues(name, options, []).isOn("spreadsheet") }
 
-    /// Makes our rows what ``reader(_:)`` makes of them once the sink has written them.
+    /// Converts Dataprism's rows to what ``reader(_:)`` would read back once the sink has written them.
     var projection: @Sendable ([Delta]) -> [Delta] {
         { [marksFormulas] rows in marksFormulas ? GuardedCSV.unmarked(rows) : rows }
     }
@@ -210,7 +216,8 @@ extension OptionError {
 }
 
 extension ConnectorOption {
-    /// The connections that have it are compared by default.
+    /// The option that turns background comparisons on or off. Connections that have the option are compared by
+    /// default.
     static let verify: ConnectorOption = ConnectorOption(
         "verify", .boolean,
         "Whether its sources and sinks are [compared with their tables](databases.md#verify-a-copy) in the background.",

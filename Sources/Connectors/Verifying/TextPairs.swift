@@ -1,7 +1,8 @@
 internal import Dataflow
 
-/// Builds rows of two text columns, a key and a value. `VERIFY` uses them for Redis and OpenSearch, whose entries are
-/// compared as they are stored instead of being turned back into typed rows.
+/// Builds rows of two text columns, a key and a value. The statement `VERIFY`, which compares a sink's rows with its
+/// target, uses them for Redis and OpenSearch. Their entries cannot be turned back into typed rows, so both sides are
+/// compared as such pairs. The type also turns the differences into the writes that repair them.
 final class TextPairs {
     private let (keys, values): (ColumnBuilder, ColumnBuilder) = (
         ColumnBuilder(type: .text), ColumnBuilder(type: .text)

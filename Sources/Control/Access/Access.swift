@@ -1,7 +1,12 @@
 package import Dataflow
 
-// The stored model of access control: roles, their grants, and the operations that change them. Every node builds the
-// same `Access` value from the control log, so a right or a log-in holds on all nodes.
+// The stored model of access control: roles, their grants, and the operations that change them, as `CREATE ROLE` or
+// `GRANT` do. The operations are appended to the *control log*, the cluster's shared record of decisions. Every node
+// builds the same `Access` value from that log, so a right or a log-in holds on all nodes.
+//
+// A *relation* is a table, a view or a sink. A *release* (a deployed change of the pipeline's SQL) builds a new
+// *version* of a relation beside the version that *serves* queries, and then switches over. This file also carries
+// grants and row policies over to such new versions.
 
 /// A kind of right that a role can be granted. The raw values are a stored format.
 package enum Right: String, Hashable, Sendable, Codable, CaseIterable {
@@ -78,7 +83,7 @@ package struct Role: Hashable, Sendable, Codable {
     /// Set for a role with the attribute NOSQL: its members send no statements, and can only call named queries.
     package var sendsNoSQL: Bool?
     /// When the role was created, in microseconds since 1970, which tells it from a later role of the same name. It is
-    /// nil for roles from earlier releases.
+    /// nil for roles that earlier versions of Dataprism created.
     package internal(set) var created: Int64?
 }
 
@@ -289,7 +294,7 @@ package struct Access: Hashable, Sendable, Codable {
     private mutating func secure(_ id: RelationID, _ catalog: CatalogState, _ change: (inout RowSecurity) -> Void)
         throws(AccessError)
     {
-        // A switch would overwrite the policies of a version that does not serve.
+        // Switching to a version that does not serve yet would overwrite that version's policies.
         guard catalog[id] != nil, catalog.serving(for: id) == id else {
             throw AccessError(.undefinedTable, "this version of \"\(id.label)\" does not serve; name the one that does")
         }

@@ -1,8 +1,12 @@
 package import Actors
 package import Dataflow
 
-// Checks the rights of the owners of sinks, sources, views and recorded functions. These relations keep working while
-// no client is connected, so an owner's loss of a right must stop the relation, or close it to readers.
+// A sink keeps exporting a table long after the user who created it has disconnected. If that user's SELECT right is
+// revoked, the export must stop. So sinks, sources, views and recorded functions (calls of outside services) run with
+// the present rights of their owners, and this file checks these rights.
+//
+// A sink or source whose owner lacks a right is paused. A relation that cannot be paused, such as a table that shares
+// its source with other tables, is *closed* instead: only administrators may read it.
 
 /// Whether a sink may write, by the rights that its owner has now.
 package enum SinkAuthorization: Hashable, Sendable {

@@ -1,10 +1,11 @@
 package import Actors
 package import Dataflow
 
-// Hides the error messages of connectors from clients who may not read the rows that a message may quote.
+// An error of a sink, a source or a recorded function may quote a row, or repeat what another system has said about
+// one. Operators manage these connectors and see their status, but may not be allowed to read the rows. This file
+// replaces such error messages for clients who lack that right.
 
-/// The error of a sink, a source or a recorded function may quote a row, or repeat what another system has said about
-/// one. Operators manage these connectors, but may not read their rows.
+/// Filters connectors' errors by what this client may read.
 extension Rights {
     /// The start of each message which says that a connector has paused because its owner lacks a right.
     package static let pausePrefix: String = "it runs with the rights of its owner"

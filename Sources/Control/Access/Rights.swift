@@ -1,8 +1,13 @@
 package import Dataflow
 package import Log
 
-// The authorization check. A route or a statement names the right that it needs as a `Demand`, and `Rights` decides
-// whether a client meets that demand, so that all interfaces apply the same rules.
+// The authorization check. An HTTP route or an SQL statement names the right that it needs as a `Demand`, and `Rights`
+// decides whether a client meets that demand, so that all interfaces apply the same rules. `Rights` also tells which
+// columns and rows a client may read, and which resource limits apply to it.
+//
+// A *relation* is a table, a view or a sink. A *release* (a deployed change of the pipeline's SQL) builds a new
+// *version* of a relation beside the version that *serves* queries, and rights go by the version that serves. A token's
+// *scope* is a list of roles that limits the token to a part of its user's rights.
 
 /// A permission that an HTTP route or a statement needs.
 package enum Demand: Hashable, Sendable {
@@ -221,8 +226,8 @@ package struct Rights: Sendable {
         return name == Access.admin ? nil : name ?? Access.everybody
     }
 
-    /// Returns the part of a frontier that these relations are computed from. The rest would reveal the names and
-    /// record counts of other topics.
+    /// Returns the part of a frontier (the offsets read in each topic) that these relations are computed from. The rest
+    /// would reveal the names and record counts of other topics.
     package func part(of frontier: Frontier, below relations: [RelationID]) -> Frontier {
         var open: [RelationID] = relations
         var seen: [RelationID] = []

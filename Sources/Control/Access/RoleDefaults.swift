@@ -207,7 +207,8 @@ package struct RoleDefaults: Hashable, Sendable, Codable {
     // MARK: New objects
 
     /// The grants on the objects that a change brings into use for the first time. A new version of a relation gets the
-    /// grants of the old version instead. What a release adds counts at its first switch.
+    /// grants of the old version instead. A relation that a release (a deployed change of the pipeline's SQL) adds
+    /// counts as new when the release is first switched to.
     ///
     /// - Parameter catalog: the catalog before the change.
     package func grants(onNewObjectsOf operations: [CatalogOperation], _ catalog: CatalogState) -> [Given] {

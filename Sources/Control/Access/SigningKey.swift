@@ -1,5 +1,8 @@
-/// The key with which an application signs its own tokens, in place of the keys that an OpenID Connect provider
-/// publishes. This is a stored format.
+/// The key with which Dataprism checks the JSON Web Tokens of an application that signs its own tokens.
+///
+/// Users can log in with a token from an identity provider. An OpenID Connect provider publishes its keys, but an
+/// application does not, so its ``IdentityProvider`` stores this value: either the location of a shared secret, or
+/// public keys. This is a stored format.
 package struct SigningKey: Hashable, Sendable, Codable {
     /// Where the shared secret is, such as `env:DATAPRISM_SECRET_JWT`. nil if the key is a public one.
     package var secret: String?

@@ -1,7 +1,9 @@
 internal import Cluster
 internal import Log
 
-// Encodes and decodes an `Assignment`, which says which worker owns each vnode (a fixed share of all keys).
+// Encodes and decodes an `Assignment`, which divides a cluster's work: it says which worker thread owns each vnode (a
+// fixed share of all keys), and which node runs each connector task. Assignments reach the nodes through the cluster's
+// shared log, in this form.
 
 /// Every node reads every assignment, so the encoding must stay small. An assignment with more than the standard number
 /// of vnodes lists its nodes instead of their thousands of workers.

@@ -2,10 +2,11 @@ package import Cluster
 internal import Dataflow
 package import Log
 
-// Describes how a cluster's work is divided among its nodes and workers. All nodes act on the same `Assignment`, so
-// they agree where the state of each key is. A generation is the numbered period for which an assignment holds.
+// Describes how a cluster's work is divided among its nodes and their workers (the threads that compute views). All
+// nodes act on the same `Assignment`, so they agree where the state of each key is. A *generation* is the numbered
+// period for which an assignment holds. A new generation begins when a node comes, goes or fails.
 
-/// A worker of a node, in one incarnation of that node.
+/// Identifies a worker thread of a node, in one incarnation (one run of the process) of that node.
 package struct WorkerID: Hashable, Comparable, Sendable, Codable, CustomStringConvertible {
     package var node: NodeID
     package var worker: Int
@@ -26,7 +27,7 @@ package struct WorkerID: Hashable, Comparable, Sendable, Codable, CustomStringCo
 package struct StartingPoint: Hashable, Sendable, Codable {
     /// The epoch at which the previous generation paused, or 0 if it did not pause.
     package var epoch: Epoch
-    /// Not used: the driver chooses the snapshot.
+    /// Not used, because the node that runs the pipeline's epochs (the driver) chooses the snapshot.
     package var snapshot: String?
 
     package init(epoch: Epoch, snapshot: String?) {

@@ -1,7 +1,12 @@
 package import Cluster
 internal import Log
 
-/// Plans the next assignment: an even load, with as few moves as possible.
+/// Divides a cluster's work anew when a node comes, goes or fails, or when the load is uneven.
+///
+/// All keys are hashed into a fixed number of *vnodes*, and each vnode belongs to one worker thread, which holds the
+/// state for its keys. The planner gives each vnode to a worker, and each connector task to a node. Moving a vnode
+/// means moving its state, so it aims at an even load with as few moves as possible. The coordinator (the node that
+/// assigns work) publishes the resulting ``Assignment``, which holds for one numbered *generation*.
 package enum AssignmentPlanner {
     /// A node that may own vnodes.
     package struct Candidate: Hashable, Sendable {
@@ -22,14 +27,13 @@ package enum AssignmentPlanner {
         }
     }
 
-    /// The assignment of generation `previous + 1`. `candidates` must not be empty.
+    /// Returns the assignment of the generation after `previous`. `candidates` must not be empty.
     ///
-    /// Under a `load`, see ``Balance``. Without one, or under a light one,
-    /// every worker gets ⌊vnodes / workers⌋ or ⌈vnodes / workers⌉ vnodes. While a node's incarnation goes on, its
-    /// workers keep their vnodes, up to their share. So only vnodes without an owner or above a share move. If some
-    /// workers get one vnode more than others, it is those that own more now. Tasks stay where they are, unless their
-    /// node is gone or runs two more tasks than another. Only the first assignment needs to be told the number of
-    /// `vnodes`.
+    /// Under a measured `load`, ``Balance`` places the vnodes. Without one, or under a light one, every worker gets
+    /// ⌊vnodes / workers⌋ or ⌈vnodes / workers⌉ vnodes. As long as a node is not restarted, its workers keep their
+    /// vnodes, up to their share. So only vnodes without an owner or above a share move. If some workers get one vnode
+    /// more than others, it is those that own more now. Tasks stay where they are, unless their node is gone or runs
+    /// two more tasks than another. Only the first assignment needs to be told the number of `vnodes`.
     package static func plan(
         candidates: [Candidate], tasks: [String], previous: Assignment?, start: StartingPoint,
         vnodes: Int = Assignment.vnodes, load: ClusterLoad? = nil

@@ -1,11 +1,15 @@
 internal import Dataflow
 package import Cluster
 
-/// A model of how full the nodes and how busy the workers would be under an assignment of vnodes. ``improve()`` finds a
-/// better assignment with few moves.
+/// Spreads a cluster's work by its measured load.
 ///
-/// The cost of an assignment is the sum of the fourth powers of these shares. So the scarcer of memory and time
-/// decides.
+/// All keys are hashed into *vnodes*, each of which belongs to one worker thread. Equal numbers of vnodes can still be
+/// an uneven load, because some keys are hot and some nodes are smaller. This type models how full each node's memory
+/// and how busy each worker would be under an assignment of vnodes, and ``improve()`` finds a better assignment with
+/// few moves. ``AssignmentPlanner`` plans with it, and ``LoadWatch`` asks it whether moving would pay.
+///
+/// The cost of an assignment is the sum of the fourth powers of the used shares of memory and time. So the scarcer of
+/// the two decides.
 package struct Balance: Sendable {
     private struct Node {
         let id: NodeID
@@ -32,10 +36,12 @@ package struct Balance: Sendable {
     /// busy the workers are.
     private var memoryScale: Double = 1
 
-    /// Even without a load, all vnodes together count as these shares of the memory and the time, because one may come.
+    /// Even without a load, all vnodes together count as these shares of the memory and the time, because load may come
+    /// later.
     private static let leastFullness: Double = 0.01
     private static let leastWork: Double = 0.02
-    /// A vnode moves only if it costs at most this share on its new worker. So nothing moves back.
+    /// A vnode moves only if its cost on the new worker is below this fraction of its present cost, so that it does not
+    /// move back and forth.
     private static let worthwhile: Double = 0.9
     /// A node without a disk takes no vnode beyond this share of its memory, unless the giver is fuller.
     private static let fullnessMax: Double = 0.5

@@ -1,15 +1,18 @@
 package import Cluster
 package import Dataflow
 
-// The measured memory and work of the nodes and of their vnodes (fixed shares of all keys). The coordinator places
-// vnodes by these figures, so that the load is spread evenly.
+// The measured memory and work of the nodes and of their vnodes (fixed shares of all keys, which can move between
+// nodes). Each node reports a `NodeLoad`. `ClusterLoad` combines these reports, and corrects figures that are missing
+// or would mislead. The coordinator (the node that assigns work) places vnodes by the result, so that the load is
+// spread evenly.
 
 /// The load that one node has measured.
 package struct NodeLoad: Hashable, Sendable, Codable {
     /// The memory that the node has for state, and whether more state can go to its disk.
     package var room: Int
     package var hasDisk: Bool
-    /// Whether the node drives epochs that have recovered, and whether views are being built there.
+    /// Whether the node runs the pipeline's epochs (its numbered steps) and has finished recovering, and whether views
+    /// are being built there.
     package var drives: Bool = false
     package var hasBackfills: Bool = false
     /// How many of its workers were busy on average.
@@ -48,7 +51,7 @@ package struct ClusterLoad: Hashable, Sendable {
         let unknown: [Int] = bytes.indices.filter { nodes[assignment.owner(ofVNode: $0).node]?.vnodes == nil }
         let mean: Int = bytes.reduce(0, +) / max(bytes.count - unknown.count, 1)
         for vnode in unknown { bytes[vnode] = mean }
-        // A backfill keeps workers busy with rows that are not counted.
+        // A backfill (building a new view from old records) keeps workers busy with rows that are not counted.
         if nodes.values.contains(where: \.hasBackfills) { rows = rows.map { _ in 0 } }
         weighHotVNodes()
     }

@@ -1,6 +1,10 @@
 internal import Cluster
 
-/// Decides when the load is so uneven that vnodes move without being asked to.
+/// Decides when a cluster should rebalance its work by itself.
+///
+/// Work is divided into *vnodes*, fixed shares of all keys that can move between nodes. The coordinator (the node that
+/// assigns work) passes each measurement of the load to ``take(_:)``. ``reason`` is set if a node is too full, or has
+/// been too busy for several measurements, and ``Balance`` shows that moving vnodes would clearly help.
 package struct LoadWatch: Sendable {
     package private(set) var load: ClusterLoad?
     /// Why vnodes should move now. nil if they should not.

@@ -1,6 +1,8 @@
-/// The ways to log in that a restored or copied log has brought along. Any of them may have been revoked in the
-/// original since, so they stay off until an operator resumes them. Those that are made later work at once. This is a
-/// stored format.
+/// Keeps revoked log-ins from coming back to life when a cluster is restored from a backup, or its data is copied.
+///
+/// The backup contains the users, tokens and identity providers of its time, and any of them may have been revoked in
+/// the original since. So this value lists them all, and they are *held*: they do not work until an operator resumes
+/// them. Log-ins that are created later work at once. This is a stored format.
 package struct HeldLogIns: Sendable, Equatable, Codable {
     /// When each user was created, by name. That tells it from a later user of the same name.
     private var users: [String: Int64] = [:]

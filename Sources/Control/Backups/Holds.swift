@@ -1,20 +1,25 @@
 package import Actors
 internal import Dataflow
 
-/// The sinks and sources that must stay stopped, because the log no longer knows how far they had got, as after a
-/// restore from a backup.
+/// The sinks and sources that must stay stopped (are *held*) until an operator resumes them, each with the reason.
+///
+/// After a restore from a backup, Dataprism no longer knows how far they had got. A sink could then write rows to its
+/// target a second time, and a source could use up messages of a queue that the original cluster still reads. The
+/// extensions below list everything that can be held, with its names.
 package struct Holds: Sendable, Equatable {
     /// Why each sink or source stays stopped, by its sequence number.
     package var reasons: [Int64: String] = [:]
-    /// Why no sink writes to each of these targets, by ``SinkDefinition/place``. That holds for later sinks too, such
-    /// as the one that a release makes for another format.
+    /// Why no sink writes to each of these targets, by ``SinkDefinition/place``. That applies to later sinks too, such
+    /// as a sink that is rebuilt with another format.
     package var targets: [String: String] = [:]
-    /// Why each capture stays stopped, by ``SourceGroup/id``. That outlasts the versions of its tables, and their drop.
+    /// Why each capture (a source that uses up what it reads, as from a replication slot or a queue) stays stopped, by
+    /// ``SourceGroup/id``. The hold remains if the capture's tables are rebuilt or dropped.
     package var captures: [String: String] = [:]
     /// Why no sink runs at all, not even a new one, or nil if sinks may run.
     package var allSinks: String?
 
-    /// Whether this is a recovery drill. Only a drill holds all sinks.
+    /// Whether this is a recovery drill, which tests a backup without touching production. Only a drill holds all
+    /// sinks.
     package var isDrill: Bool { allSinks != nil }
 
     package init() {}
