@@ -3,10 +3,11 @@ package import Dataflow
 package import Log
 internal import Logging
 
-/// Commits a transaction that changes the catalog and also writes rows. The catalog and the rows are in different
-/// topics, so four steps make the commit atomic.
+/// Commits a transaction that changes the catalog and also writes rows, such as `BEGIN; CREATE TABLE …; INSERT …;
+/// COMMIT`. The catalog and the rows are in different *topics*, the named streams of records in the durable log. A
+/// crash between the two writes must not leave half of the transaction, so four steps make the commit atomic.
 ///
-/// - First, the rows are appended to a journal, where no table reads them.
+/// - First, the rows are appended to the *journal*, an internal topic that no table reads.
 /// - Second, one change of the catalog records the operations and a ``PendingCommit``. The transaction is now
 ///   committed.
 /// - Third, the rows are appended to their topics, with an idempotency key so that this happens only once. Until then,
@@ -14,10 +15,12 @@ internal import Logging
 /// - Fourth, when all nodes show the rows, a change removes the ``PendingCommit``. Until then, no query reads the
 ///   relations that the second step has created.
 ///
-/// The transaction's session takes all four steps. If it fails after the second, the driver takes the rest.
+/// The transaction's session takes all four steps. If the session fails after the second step, the *driver* (the one
+/// node that leads the cluster's processing) takes the rest. The driver also deletes the journal's records once no
+/// transaction needs them.
 extension NodeRuntime {
     private nonisolated static var journal: TopicPartition { SystemTopic.commits }
-    /// How long the driver leaves a commit to its client.
+    /// How long the driver waits for the transaction's session to finish a commit, before the driver finishes it.
     private static let clientTime: Duration = .seconds(3)
     private nonisolated static let spreadTime: Duration = .seconds(20)
     private static let trimInterval: Duration = .seconds(30)
@@ -45,7 +48,8 @@ extension NodeRuntime {
         }
     }
 
-    /// Checks that the transaction still has its locks. Call it after the version for the second step was read.
+    /// Checks that the transaction still has its locks. Call it after reading the catalog version on which the second
+    /// step will be based.
     package func confirm(_ lock: TableLock, for commit: PendingCommit) async throws(CoordinationError) {
         let name: String = "\(Self.journal.topic)/\(commit.id)"
         guard case .taken = try await lock.take(name, waits: true, until: .now + .seconds(30)) else {
@@ -53,7 +57,7 @@ extension NodeRuntime {
         }
     }
 
-    /// Takes the third and fourth steps. Returns a frontier that covers the rows.
+    /// Takes the third and fourth steps. Returns a *frontier*, an offset for each partition, that lies after the rows.
     package nonisolated func complete(
         _ commit: PendingCommit, _ writes: [String: TopicRecords]
     ) async throws(CoordinationError) -> Frontier {
@@ -63,7 +67,7 @@ extension NodeRuntime {
         var frontier: Frontier?
         if try await !isDelivered(commit) {
             do throws(CoordinationError) {
-                // A table may have been dropped since, and a source may have its topic.
+                // A table may have been dropped since the commit, and a source may now write to its topic.
                 let wanted: [String: TopicRecords] = writes.filter { own in topics.contains { $0.plan.name == own.key }
                 }
                 frontier = try await append(wanted, in: nil, once: key)
@@ -180,7 +184,8 @@ extension NodeRuntime {
 
     /// On the driver: deletes the journal's records. Returns false if a transaction needs some.
     ///
-    /// - Parameter sparesReplays: whether the ``SliceWork`` of a running replay counts as needed, too.
+    /// - Parameter sparesReplays: whether to keep the records while a replay runs that computes a part of a view again.
+    ///   The journal also holds the description of such a replay, its ``SliceWork``.
     package func emptyJournal(sparesReplays: Bool = false) async throws(CoordinationError) -> Bool {
         let offsets: Range<Int64> = try await journalOffsets()
         guard !offsets.isEmpty else { return true }

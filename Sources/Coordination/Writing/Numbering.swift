@@ -3,7 +3,8 @@ internal import Cluster
 package import Dataflow
 internal import Log
 
-/// Hands out the numbers of serial and identity columns, each at most once. It is active only on the driver.
+/// Hands out the numbers of serial and identity columns. An `INSERT` may run on any node, and no two rows may get the
+/// same number. So this class is active on only one node, the *driver*, which leads the cluster's processing.
 ///
 /// Numbers are reserved in small blocks, and a number is handed out only after its reservation is durable in the log. A
 /// new driver begins after the reserved numbers. So a restart can leave a gap, but never repeats a number.
@@ -14,7 +15,8 @@ internal import Log
     private let context: NodeContext
     private let control: ControlLog
     private let lockServer: LockServer
-    /// The epoch of the writer that the numbers were read for.
+    /// The generation number (``LogWriter/epoch``) of the log writer for which the reservations were read. With a new
+    /// writer, they are read again.
     private var epoch: Int64?
     private var next: Numbers = [:]
     /// The first numbers that are not reserved.
@@ -92,7 +94,8 @@ internal import Log
 }
 
 extension NumberDraw {
-    /// Translates the request to the table's first version, because all later versions continue its numbers.
+    /// Translates the request to the table's first version. A changed table is a new version with its own id, and all
+    /// later versions continue the numbers of the first.
     package func first(of table: TableSchema?) -> NumberDraw {
         guard let lineage = table?.lineage else { return self }
         var draw: NumberDraw = self

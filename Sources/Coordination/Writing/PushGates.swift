@@ -2,8 +2,10 @@ internal import Actors
 internal import Log
 internal import Synchronization
 
-/// Holds back this node's pushes to a topic while a `COMMIT` checks the rows that it has read and appends its own.
-/// Pushes take no locks, so they could otherwise invalidate that check.
+/// A *push* is an HTTP request that appends records to a table's *topic*, its stream in the log. Pushes take no locks.
+/// So while a `COMMIT` checks that the rows which it has read are unchanged and appends its own rows, a push could slip
+/// in and invalidate that check. This class prevents that with a gate for each topic, which holds back this node's
+/// pushes meanwhile.
 ///
 /// Each push calls ``enter(_:)`` before its append and ``leave(_:at:)`` after it. A transaction calls
 /// ``close(_:for:)``, waits until the running pushes have left, and later calls ``open(_:for:)``. At most one
@@ -14,8 +16,8 @@ final class PushGates: Sendable {
         var closer: (holder: UInt64, drained: AsyncSignal)?
         var running: Int = 0
         var waiting: [CheckedContinuation<Void, Never>] = []
-        /// A frontier that covers the pushes that have passed. It is kept here because Kafka may report a topic's new
-        /// end only a little later.
+        /// For each partition, the offset after the pushes that have passed. It is kept here because Kafka may report a
+        /// topic's new end only a little later.
         var end: Frontier = Frontier()
 
         mutating func open() {
@@ -56,7 +58,8 @@ final class PushGates: Sendable {
     func close(_ topic: String, for holder: UInt64) -> AsyncSignal {
         let drained = AsyncSignal()
         gates.withLock { gates in
-            // If another transaction has the gate closed, it no longer has the topic's lock, so its hold ends.
+            // If another transaction has the gate closed, that transaction has lost the topic's lock. So the gate is
+            // opened first.
             if gates[topic]?.closer?.holder != holder { gates[topic, default: Gate()].open() }
             gates[topic]?.closer = (holder, drained)
             if gates[topic]?.running == 0 { drained.notify() }

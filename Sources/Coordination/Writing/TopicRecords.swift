@@ -2,14 +2,18 @@ internal import Actors
 internal import Dataflow
 package import Log
 
-/// Buffers the records that a transaction will append to one topic, in order. All but the newest records are
-/// compressed, so that a large transaction needs less memory.
+/// A transaction's writes must stay invisible until `COMMIT`. Until then, this type buffers, in order, the records that
+/// the transaction will append to one *topic* (a table's stream in the log). All but the newest records are compressed,
+/// so that a large transaction needs less memory.
+///
+/// This file also has the append at the commit, which writes the buffers of all topics atomically.
 package struct TopicRecords: Sendable {
     package private(set) var packed: [PackedRecords] = []
     package private(set) var rest: RecordSet = RecordSet()
     package private(set) var count: Int = 0
     private var packedBytes: Int = 0
-    /// The partition for which the records were judged to be in time. nil if the append chooses one.
+    /// The partition that the records must go to, because the check for late records was made against that partition.
+    /// nil if the append chooses a partition.
     package var partition: Int?
 
     /// About how many bytes of records are compressed together.
@@ -101,8 +105,8 @@ package struct TopicRecords: Sendable {
 }
 
 extension NodeRuntime {
-    /// Appends to several topics, all or nothing. With locks, the append succeeds only if they still hold, and ends
-    /// them.
+    /// Appends to several topics, all or nothing. With `lock`, the append succeeds only if the transaction still has
+    /// its locks, and then releases them.
     ///
     /// - Parameter once: the idempotency key, for an append without locks.
     /// - Throws: as ``append(topic:records:requests:idempotency:)`` does, and `conflict` if a lock was lost.

@@ -1,10 +1,13 @@
-/// An aggregate of a plug-in that keeps a state for each group. The states are bytes that only the plug-in can read.
+/// Runs a user-defined aggregate from a plug-in in a GROUP BY. The plug-in folds rows into a running state, whose bytes
+/// only the plug-in can read. This class stores these bytes for each group, has the plug-in update them when rows are
+/// inserted or retracted, and asks the plug-in for the results. A group is identified by its *slot*, a small integer.
 final class AccumulatorState: AggregateState {
     private struct Group {
         /// nil before the first row.
         var state: [UInt8]?
         var rows: Int64 = 0
-        /// The message of an update that has failed. The state lacks its rows, so the group has no result any more.
+        /// The message of an update that has failed. The state lacks that update's rows, so the group has no result any
+        /// more.
         var failure: [UInt8]?
 
         var byteCount: Int { (state?.count ?? -32) + (failure?.count ?? -32) + 64 }

@@ -1,11 +1,14 @@
 internal import CXXHash
 
+/// A view with GROUP BY must update its results as rows come and go, without reading the groups' other rows again.
+///
 /// The base class for the running state of one aggregate call, such as `sum(x)`, in all groups. A group is identified
 /// by its *slot*, the small integer that a ``KeyTable`` gives to the group's key. This file also has the states of
 /// count, sum and avg.
 ///
-/// Each update has slots, an argument column without NULLs, and optional weights. Rows that do not count (NULL
-/// arguments or a false FILTER) were removed before. Retracting a row exactly undoes its insertion.
+/// Each update has a slot for each row, an argument column without NULLs, and optional *weights*: +1 inserts a row, and
+/// −1 retracts it. The caller has removed the rows that do not count (NULL arguments or a false FILTER). Retracting a
+/// row exactly undoes its insertion.
 class AggregateState {
     /// Makes room for slots below `end`. New ones are empty.
     func grow(to end: Int) { preconditionFailure("abstract") }
@@ -38,7 +41,8 @@ class AggregateState {
     /// Whether the subclass implements ``merge(_:into:)``.
     var merges: Bool { false }
 
-    /// Adds the rows of one slot to another. Returns false, and does nothing, if they have unusual values.
+    /// Adds the rows of one slot to another slot. Returns false, and does nothing, if the rows have unusual values,
+    /// such as NaN.
     func merge(_ slot: Int32, into target: Int32) -> Bool { false }
 
     /// Hints to the processor's cache that the state of these slots will be needed soon.
@@ -47,7 +51,7 @@ class AggregateState {
     /// The bytes of ``pass(_:_:)`` for all slots, if they lie in one array.
     var plain: PlainState? { nil }
 
-    /// Writes a slot's state, or reads it.
+    /// Writes a slot's state to `bytes` for a snapshot, or reads it back, depending on the direction of `bytes`.
     func pass(_ slot: Int32, _ bytes: inout StateBytes) { preconditionFailure("\(Self.self) is kept as rows") }
 }
 

@@ -1,5 +1,7 @@
-/// Sums up the `numeric` values that do not fit into the fixed-size accumulators of sum, avg and variance. It has a sum
-/// of the wide numbers (see ``Decimal``) for each scale, and counts of NaN and the infinities.
+/// The aggregates sum, avg and variance add up `numeric` values in fast accumulators of fixed size. A few values do not
+/// fit there: NaN, the infinities, and *wide* numbers, which have too many digits (see ``Decimal``). This type keeps
+/// the totals of these remaining values for one group: counts of NaN and the infinities, and for each scale the sums of
+/// the wide numbers and of their squares.
 struct NumericRest {
     private struct Part {
         var count: Int64 = 0

@@ -2,11 +2,13 @@
 /// each group's rows in an ordered multiset, and computes the result from them.
 ///
 /// Rows are ordered by the sort keys, and then by the arguments. Rows that are equal in all of these are
-/// interchangeable. With DISTINCT, rows with equal arguments count once, with the smallest encoding.
+/// interchangeable. With DISTINCT, rows with equal arguments count once. If equal values have different *encodings*,
+/// such as 1.0 and 1.00, the smallest encoding is used. A group is identified by its *slot*, a small integer.
 final class OrderedState: RowsState {
     private let call: AggregateCall
     private let argumentCount: Int
-    /// For `mode`: finds the most frequent value, unless one has come in several encodings.
+    /// For `mode`: finds the most frequent value. It cannot be used once a value has come in several encodings, which
+    /// sets `hasDuplicates`.
     private let heaviest: BestEntries
     private var hasDuplicates: Bool = false
 

@@ -1,4 +1,7 @@
-/// The base class of aggregates that must keep all rows of each group, in order, instead of a running result.
+/// The base class of aggregates that must keep all rows of each group, in order, instead of a running result. For
+/// example, when the row with a group's maximum is deleted, `max` needs the next greatest value, and a percentile needs
+/// all values. This file also has the subclass for such a min or max. A group is identified by its *slot*, a small
+/// integer.
 class RowsState: AggregateState {
     final let ordered: OrderedRows
 

@@ -1,9 +1,11 @@
-/// Estimates the number of distinct values in each group, by counting the distinct cells that ``SketchFunctions``
-/// assigns to the values.
+/// The state of an approximate count of distinct values, which needs far less memory than keeping every value. An
+/// earlier step hashes each value to one of a bounded number of *cells* (see ``SketchFunctions``). This class counts
+/// the distinct cells that each group has hit, from which the number of distinct values is estimated. Rows cannot be
+/// retracted.
 final class SketchState: AggregateState {
     private struct Group {
         var count: Int64 = 0
-        /// The cells in order while they are few, and then one bit for each.
+        /// The cells that were hit: a sorted list while they are few, and later a bitmap with one bit for each cell.
         var words: [UInt32] = []
 
         private static let listedMax: Int64 = 256

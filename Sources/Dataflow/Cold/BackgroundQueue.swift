@@ -1,6 +1,9 @@
 internal import Synchronization
 
 /// Runs jobs one after the other on a background thread. The thread exists only while there are jobs.
+///
+/// ``ColdDisk`` uses this queue to rewrite large files of state one at a time, without blocking the threads that
+/// compute views.
 final class BackgroundQueue: Sendable {
     /// The running job, followed by the waiting jobs.
     private let jobs = Mutex<[@Sendable () -> Void]>([])

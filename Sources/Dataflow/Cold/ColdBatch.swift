@@ -3,14 +3,16 @@
 
 internal import Glibc
 
-/// One row of cold state. The hash stands for its key: keys with the same hash are read and written together.
+/// One encoded row of the state on disk.
 struct ColdEntry: BitwiseCopyable {
+    /// The hash of the row's key, which stands for that key. Keys with the same hash are read and written together.
     var hash: UInt64
     /// The row as ``ColdCodec`` encodes it. A tombstone, which only says that its key is gone, has no bytes.
     var bytes: UnsafeRawPointer?
+    /// How many copies of the row this entry adds. A negative weight removes copies.
     var weight: Int64 = 0
     var length: UInt32 = 0
-    /// The key's older entries do not count.
+    /// If true, this entry starts its key afresh: readers ignore the key's entries that were written earlier.
     var resets: Bool = false
 
     @inline(__always)

@@ -1,9 +1,12 @@
 /// Encodes rows as bytes for a ``ColdStore``, which keeps state on disk, and decodes them. This encoding is part of the
 /// snapshot format.
 ///
-/// A ``StateTable`` may have several kinds of rows, its numbered *lists*. An entry's first byte is twice the number of
-/// the row's list. The row follows, as an exact ``KeyEncoder`` encodes it. If the row has a wide number, the first byte
-/// is odd, and all its numerics are boxed.
+/// An operator's state (a ``StateTable``) may have several kinds of rows, its numbered *lists*. An entry's first byte
+/// is twice the number of the row's list. The row follows, as an exact ``KeyEncoder`` encodes it. If the row has a
+/// *wide* number, one with too many digits for a fixed-size value, the first byte is odd, and each of the row's
+/// numerics is *boxed*: stored as an array of one element.
+///
+/// When a table's columns change, its stored rows are not rewritten. The codec converts them as it decodes them.
 struct ColdCodec: Sendable {
     /// The columns of each list that has had rows.
     var shapes: [Int: [DataType]] = [:]
@@ -18,7 +21,7 @@ struct ColdCodec: Sendable {
     /// The columns of the first list, as it is read. nil if it has had no rows.
     var firstShape: [DataType]? { earlier.first?.types ?? shapes[0] }
 
-    /// From now on, the rows of a table have other columns. The stored ones get them when they are read.
+    /// Notes that a table's rows have other columns from now on. The stored rows are converted when they are read.
     mutating func reshape(_ origins: ColumnOrigins) {
         let hasRows: Bool = shapes[earlier.count] != nil
         earlier = earlier.map { $0.followed(by: origins) } + (hasRows ? [origins] : [])
@@ -81,7 +84,8 @@ struct ColdCodec: Sendable {
         }
     }
 
-    /// Passes on the rows list by list, or in the order of the entries. Columns that are not `needed` may lack values.
+    /// Decodes the rows and passes them to `body`, list by list, or with `keepsOrder` in the order of the entries.
+    /// Columns that are not `needed` may lack values.
     func decode(
         _ batch: ColdBatch, keepsOrder: Bool = false, needed: Set<Int>? = nil, _ body: (_ list: Int, Delta) -> Void
     ) {

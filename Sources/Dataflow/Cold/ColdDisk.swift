@@ -75,7 +75,7 @@ package final class ColdDisk: Sendable {
     /// The memory of one operator's ``HotKeys``.
     var hotBytes: Int { max(memoryMax / 3 / max(counters.hotSets, 1), 64 << 10) }
 
-    /// The rows that an operator takes at a time.
+    /// How many rows an operator on disk processes in one batch.
     var batchRows: Int { min(max(memoryMax / 4096, 7), Delta.rowsMax) }
 
     /// Tables smaller than this stay in memory.
@@ -141,7 +141,7 @@ package final class ColdDisk: Sendable {
 
     /// Creates a file without a name, so that the file disappears when the process ends.
     func makeFile() throws(StateError) -> Int32 {
-        // Only such a file can get a name later. Others must be copied into a snapshot.
+        // Only a file from O_TMPFILE can be linked into a snapshot later. The fallback's file must be copied.
         let linkable: Int32 = open(folder, Self.temporary | O_RDWR | O_CLOEXEC, 0o600)
         if linkable >= 0 { return linkable }
         var path: [CChar] = Array("\(folder)/state-XXXXXX".utf8CString)

@@ -3,6 +3,8 @@ internal import Synchronization
 
 /// Keeps the files of one ``ColdStore``, the on-disk store for state that exceeds memory. It merges ("compacts") the
 /// files on background threads, so that a read has few files to search and deleted rows free their space.
+///
+/// Each file is a *run*: an immutable list of rows, sorted by the hashes of their keys.
 final class ColdFiles: Sendable {
     /// A job that merges some neighbouring files into one.
     final class Compaction: Sendable {
@@ -22,8 +24,8 @@ final class ColdFiles: Sendable {
 
     /// The number of runs of similar size that one compaction merges.
     private static let fanIn: Int = 4
-    /// Once this many files wait, the worker compacts them itself. That slows the worker down to what the disk can
-    /// take.
+    /// Once this many files wait for a compaction, the worker's own thread compacts them. That slows the worker down to
+    /// what the disk can take.
     private static let waitingMax: Int = 16
     /// Bytes go to the disk in steps of this size. The log's syncs may have to wait for such a step.
     private static let unsyncedBytesMax: Int = 8 << 20

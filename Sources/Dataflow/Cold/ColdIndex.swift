@@ -1,12 +1,14 @@
-/// A secondary index for queries of a view or table whose rows are on disk. The index is a copy of the rows in a second
-/// ``ColdStore``, where the sort value of the index's first column takes the place of the key's hash.
+/// A secondary index for queries of a view or table that has outgrown memory. Its rows are on disk in a ``ColdStore``,
+/// which sorts them by the hash of their key, so a search by another column would have to read all rows. The index is a
+/// copy of the rows in a second store. There, a number that is derived from the index's first column takes the place of
+/// the hash.
 ///
 /// Numbers and times keep their order that way. Other values are hashed, so the index finds them only by equality.
 final class ColdIndex {
     let store: ColdStore
     private let key: SortKey
-    /// The rows that existed before the index, and the first hash that it has not copied yet. nil once the index is
-    /// complete.
+    /// The rows that existed before the index, and the first hash among them that the index has not copied yet. nil
+    /// once the index is complete.
     private(set) var missing: (rows: ColdVersion, from: UInt64)?
 
     init(_ key: SortKey, of rows: ColdVersion, on disk: ColdDisk) {

@@ -1,5 +1,6 @@
-/// Keeps the state of each key of a ``KeyedProcessor`` on disk. A second store lists the keys that have a timer, in the
-/// order of the timers.
+/// A ``KeyedProcessor`` is a user's stream function with a state and a timer for each key. When these states outgrow
+/// memory, ``ProcessOperator`` moves them to this class, which keeps them on disk and loads only the keys that have new
+/// rows or a due timer. To find the due timers quickly, a second store lists the keys in the order of their timers.
 final class ColdKeyStates {
     /// The rows of the ``ProcessOperator``'s second table, whose last column is the time of the key's timer.
     let store: ColdStore
@@ -13,6 +14,8 @@ final class ColdKeyStates {
         store.add(all: table)
     }
 
+    /// Updates the store of timers for these states, which were added (a positive `weight`) or removed (a negative
+    /// one).
     func note(_ states: Delta, weight: Int64) {
         let wakes: [Int64] = states.columns[states.columns.count - 1].withValues(as: Int64.self) { Array($0) }
         let keys: Delta = Delta(columns: store.key.map { states.columns[$0] }, count: states.count).kept {
@@ -22,11 +25,13 @@ final class ColdKeyStates {
         timers?.add(weight < 0 ? keys.negated() : keys, hashes: wakes.filter { $0 != .max }.map(ColdIndex.place))
     }
 
-    /// Runs the keys of some rows, and then those with timers up to a time, a batch after the other.
+    /// Processes the keys of `rows`, and then the keys with timers up to `until`, in batches. Each batch's states are
+    /// loaded from disk and written back.
     ///
     /// - Parameters:
-    ///   - empty: gives a new table, for the states of one batch.
-    ///   - step: lets its keys take these rows and their timers. Returns false if the work has ended.
+    ///   - empty: returns a new table for the states of one batch.
+    ///   - step: runs the processor on the loaded keys, with these rows and their timers. Returns false if the work has
+    ///     ended.
     func run(_ rows: [Delta], until: Int64, empty: () -> StateTable, step: ([Delta]) -> Bool) {
         let disk: ColdDisk = store.disk
         if timers == nil {

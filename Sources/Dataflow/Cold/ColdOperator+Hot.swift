@@ -1,9 +1,10 @@
-// A `ColdOperator` keeps its state on disk, but holds its most frequent ("hot") keys in memory, in `HotKeys`. This file
-// routes the rows of those keys to memory, and loads keys that have become frequent.
+// A `ColdOperator` runs an operator, such as a GROUP BY, whose state has outgrown memory and lies in stores on disk.
+// Reading a frequent ("hot") key from disk again and again would be slow, so such keys stay in memory, in `HotKeys`.
+// This file routes the rows of hot keys to memory, and loads the keys that have become frequent.
 
 extension ColdOperator {
-    /// Processes insertions for hot keys at once, because they need not wait for the end of the epoch. Returns the
-    /// other rows, with the hashes of their keys.
+    /// Processes insertions for hot keys at once. Other rows wait for the end of the *epoch*, the pipeline's present
+    /// step, so that the disk is read in order. Returns these other rows, with the hashes of their keys.
     func passHot(_ rows: Delta, _ hashes: [UInt64], _ emit: (Delta) -> Void) -> (Delta, [UInt64]) {
         guard let hot, let operation: Operator = hot.operation, rows.weights == nil, !hot.isOverfull else {
             return (rows, hashes)
@@ -15,7 +16,7 @@ extension ColdOperator {
         return (rows.kept { !hot.has(hashes[$0]) }, hashes.filter { !hot.has($0) })
     }
 
-    /// Runs the waiting rows of hot keys. Returns the others.
+    /// Processes the waiting rows of hot keys. Returns the other rows.
     func takeHot(_ input: Input, _ emit: (Delta) -> Void) -> Input {
         guard let hot, let operation: Operator = hot.operation else { return input }
         let own: Input = input.kept(hot.has)
@@ -25,7 +26,7 @@ extension ColdOperator {
         return input.kept { !hot.has($0) }
     }
 
-    /// Moves the keys that have become frequent out of the stores. Returns the bytes that it has read.
+    /// Moves the keys that have become frequent from the stores into memory. Returns the number of bytes read.
     func admitHot(among input: Input) -> Int {
         guard let keys: [UInt64] = hot?.admit(among: input.batch, make: shape.make), !keys.isEmpty,
             let operation: Operator = hot?.operation

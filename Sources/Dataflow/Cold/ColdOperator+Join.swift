@@ -1,6 +1,10 @@
-// Runs a join whose state is on disk. For a new row, the join reads only the other side's rows of that key. Insertions
-// and retractions are added to their own side's store without a read. That works because a row's count of partners
-// follows from the other side, so a retraction has the same count as the stored row and cancels it.
+// Runs a streaming join whose stored rows have outgrown memory, so that each side's rows lie in a store on disk. For a
+// new row, the join reads only the other side's rows with the same key, the row's possible *partners*.
+//
+// Insertions and retractions (deletions of earlier rows) are appended to their own side's store without reading that
+// store. A retraction cancels the stored row only if both are identical. Outer, semi and anti joins store each row with
+// its count of partners, but that count follows from the other side. So the retraction gets the same count as the
+// stored row.
 
 extension ColdOperator {
     /// Joins a batch with the other side's stored rows. Returns the bytes of state that were read for keys with few
@@ -9,7 +13,8 @@ extension ColdOperator {
         let (own, other): (Int, Int) = (input.port, 1 - input.port)
         let isTallied: [Bool] = [kind.tracksLeft, kind.tracksRight]
         if own == 1, kind.tracksLeft, lookup?.port == 0 { return count(input, emit) }
-        /// `partners` passes on rows of the other side.
+        /// Joins `rows` in a temporary in-memory join. `partners` supplies the stored rows of the other side. With
+        /// `keepsOwn`, `rows` are then stored.
         func meet(_ rows: Input, keepsOwn: Bool, _ partners: ((ColdBatch) -> Void) -> Void) {
             let operation: Operator = shape.make()
             operation.lookup = lookup
@@ -30,7 +35,8 @@ extension ColdOperator {
                 meet(rows, keepsOwn: true) { version.forEachBatch(key...key, on: disk, $0) }
                 continue
             }
-            // Nothing depends on all partners together, so they need not fit into memory.
+            // This side needs no count of partners, so the partners can be joined batch by batch, and need not fit into
+            // memory together.
             version.forEachBatch(key...key, on: disk) { stored in meet(rows, keepsOwn: false) { $0(stored) } }
             meet(rows, keepsOwn: true) { _ in }
         }

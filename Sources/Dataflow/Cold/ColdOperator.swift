@@ -1,11 +1,13 @@
-/// Replaces an operator whose state has outgrown memory, and keeps each of that operator's tables on disk in a
-/// ``ColdStore``.
+/// Stands in for an operator, such as a GROUP BY or a join, whose state has outgrown memory. It keeps each table of
+/// that state on disk ("cold"), in a ``ColdStore``.
 ///
-/// The rows of an epoch wait until the barrier, and are then processed in batches, in the order of their keys' hashes.
-/// For each batch, a new ordinary operator is loaded with the state of the batch's keys, as if from a snapshot. That
-/// operator processes the batch, and its state is written back. So ordinary operators need no code for the disk.
+/// The pipeline advances in steps, called *epochs*. The input rows of an epoch wait until its end, and are then
+/// processed in batches, in the order of their keys' hashes. For each batch, a new ordinary operator is loaded with the
+/// state of the batch's keys, as if from a snapshot. That operator processes the batch, and its state is written back.
+/// So ordinary operators need no code for the disk.
 ///
 /// Keys with many rows (``LargeKeys``) and frequent keys (``HotKeys``) stay loaded in such an operator between batches.
+/// This class also sweeps the stores for state that has expired.
 final class ColdOperator: Operator {
     let shape: ColdShape
     let disk: ColdDisk
@@ -17,7 +19,8 @@ final class ColdOperator: Operator {
     /// For an aggregate, the large keys that have taken rows but have not emitted their results yet. The results may be
     /// as large as the keys.
     private var unflushed: LargeKeys?
-    /// nil if others read the stores in each epoch, or if a key's values are stored apart from it.
+    /// The frequent keys, in memory. nil if queries or other operators read the stores in each epoch, or if a key's
+    /// values are stored apart from the key.
     let hot: HotKeys?
     /// Set only if this operator replaces an upsert; see ``UpsertOperator/reader``.
     weak var reader: TableRows?
@@ -27,7 +30,7 @@ final class ColdOperator: Operator {
     /// the last step, and the number of rows that were stored at that step.
     private var sweep: (next: UInt64, rows: Int, stored: Int) = (0, 0, .max)
     private var watermarks: [RelationID: Int64] = [:]
-    /// Rows that come before all others of the next epoch.
+    /// The stored rows that ``announceRows()`` has set aside. The next epoch processes them before all other rows.
     private var announced: ColdVersion?
     /// The stores as they were when the keys of the present batch had not changed yet.
     private(set) var versions: [ColdVersion] = []
@@ -90,7 +93,8 @@ final class ColdOperator: Operator {
     override func beginEpoch(watermarks: [RelationID: Int64]) { self.watermarks = watermarks }
 
     override func flush(_ emit: (Delta) -> Void) {
-        // State expires only now: in its first epoch, a view's old rows may come.
+        // State expires only at the end of the flush, because a view's old rows may arrive in the operator's first
+        // epoch.
         defer {
             hot?.review(stores)
             expire()
@@ -99,8 +103,8 @@ final class ColdOperator: Operator {
         if let operation: Operator = hot?.operation {
             asPart(operation) { DecimalScratch.scoped { pass(operation, emit) } }
         }
-        // The right side comes first, so that new rows on the left meet their partners once. But a table that is
-        // looked up has changed already.
+        // The right side comes first, so that new rows on the left meet their partners only once. But if the left side
+        // is looked up in a table, that table has changed already, so the left side comes first.
         let ports: [Int] = lookup?.port == 0 ? [0, 1] : [1, 0]
         let inputs: [(Int, ColdVersion?)] =
             [(0, announced.take())] + ports.map { ($0, waiting.removeValue(forKey: $0)?.version) }
@@ -255,7 +259,8 @@ final class ColdOperator: Operator {
 
     // MARK: All keys
 
-    /// Lets new operators change the rows that a table has in a range of keys, a batch at a time.
+    /// Lets `body` change the stored rows of one table in a range of key hashes. Each batch of rows is loaded into a
+    /// new operator, and written back afterwards.
     private func change(_ table: Int, _ range: ClosedRange<UInt64>, _ body: (Operator) -> Void) {
         let isOfValues: Bool = table > 0 && shape.isAggregate
         versions[table].forEachBatch(range, cutsKeys: shape.join != nil, on: disk) { rows in
@@ -265,7 +270,7 @@ final class ColdOperator: Operator {
                 versions[table].codec.decode(rows) { _, values in
                     groups += ColdCodec.hashes(stores[0].key.map { values.columns[$0] }, count: values.count)
                 }
-                // A value whose group has gone is not taken.
+                // An operator loads a distinct value only if it has the value's group, so the groups are loaded first.
                 load(versions[0].read(ColdCodec.keys(groups), on: disk), 0, into: operation)
             }
             load(rows, table, into: operation)
@@ -341,7 +346,8 @@ final class ColdOperator: Operator {
         versions = []
     }
 
-    /// See ``UpsertOperator/announceRows()``. Its reader must follow it afterwards.
+    /// Makes the next epoch emit all rows as if they were new; see ``UpsertOperator/announceRows()``. The table's
+    /// ``reader`` must follow this operator afterwards.
     func announceRows() {
         announced = stores[0].version
         stores[0] = stores[0].fork(nil)
@@ -360,7 +366,7 @@ final class ColdOperator: Operator {
         }
     }
 
-    /// Drops the cache of large keys. Call it after a move of vnodes has changed the stores.
+    /// Drops the cache of large keys. Call it after keys have moved between workers, which changes the stores.
     func forgetLargeKeys() { large = nil }
 
     override var stateEntries: Int { stores.reduce(hot?.operation?.stateEntries ?? 0) { $0 + $1.rowCount } }

@@ -1,6 +1,9 @@
-/// Lets queries read a view or a table whose rows are on disk, in a ``ColdStore``, as of any recent epoch. Queries scan
-/// ``ShardRows`` by ranges of row numbers ("slots"). Rows on disk have no numbers, so here a slot is a range of key
-/// hashes.
+/// Lets queries read a view or a table that has outgrown memory, and whose rows are on disk in a ``ColdStore``. A query
+/// reads all views as of one *epoch*, a numbered step of the pipeline, while the pipeline moves on. So this class keeps
+/// the store's versions and changes of recent epochs. It also maintains the secondary indexes (``ColdIndex``).
+///
+/// Queries scan ``ShardRows`` by ranges of row numbers ("slots"). Rows on disk have no numbers, so here a slot is a
+/// range of key hashes. A *vnode* is a fixed range of key hashes, by which keys are assigned to workers.
 package final class ColdRows {
     let store: ColdStore
     private let types: [DataType]
@@ -24,7 +27,7 @@ package final class ColdRows {
         var others: ColdStore?
     }
 
-    /// `past` has the changes that have led to the store's rows and are not forgotten, the oldest first.
+    /// `past` has the recent changes that have led to the store's rows, the oldest first. They become the history.
     init(_ store: ColdStore, types: [DataType], past: [(epoch: Int64, rows: [Delta])] = [], pause: () -> Void = {}) {
         (self.store, self.types) = (store, types)
         let earlier: ColdStore = store.fork(store.version)
@@ -42,7 +45,8 @@ package final class ColdRows {
         history.reverse()
     }
 
-    /// The rows and the history of another version of the table, in other columns.
+    /// Takes over the history of `former`, an earlier version of the table. `origins` converts its rows to the new
+    /// columns.
     init(_ store: ColdStore, after former: ColdRows, _ origins: ColumnOrigins) {
         self.store = store
         types = origins.types
@@ -108,7 +112,7 @@ package final class ColdRows {
         return Int32(wanted.vnodes.lowerBound * slotsPerVNode)..<Int32(wanted.vnodes.upperBound * slotsPerVNode)
     }
 
-    /// Reads the rows of a range of slots. A large result counts against the budget of backlogs.
+    /// Reads the rows of a range of slots. A large result counts against the memory budget of ``HeldRows``.
     func rows(asOf epoch: Int64, slots: Range<Int32>, needed: Set<Int>?) -> [Delta] {
         let (slots, shift): (Range<Int32>, Int) = (slots.clamped(to: 0..<1 << Int32(slotBits)), 64 - slotBits)
         guard !slots.isEmpty else { return [] }

@@ -15,7 +15,7 @@ package protocol ColdSource: Sendable {
     func wait(for bytes: Range<Int>) throws(StateError)
 }
 
-/// Entries in the order of their hashes, which never change. It is a file, or the bytes of one in memory.
+/// An immutable list of entries in the order of their hashes. It is a file, or a buffer in memory with the same bytes.
 ///
 /// ```
 /// file:   blocks | each block's first hash: u64 | each block's first page, and the end: u32 | filter | footer
@@ -23,8 +23,9 @@ package protocol ColdSource: Sendable {
 /// entry:  hash: u64 | length × 8 + flags: u16 | if it is long, weight: i64 and length: u32 | row
 /// footer: blocks | filter lines | keys | last hash | id | checksum of all since the blocks | "dpcold01": all u64
 /// ```
-/// The flags are 1 for a reset, 2 for a weight of −1, and 4 for a long entry. Checksums are XXH3. A block's covers the
-/// rest of its pages, with the id plus its number as the seed. Numbers are little-endian.
+/// The flags are 1 for a reset, which hides the key's entries in older runs, 2 for a weight of −1, which deletes a row,
+/// and 4 for a long entry. Checksums are XXH3. A block's checksum covers the rest of its pages, and its seed is the
+/// run's id plus the block's number. Numbers are little-endian.
 package final class ColdRun: Sendable {
     enum Storage {
         case memory(ColumnBuffer)
@@ -169,7 +170,7 @@ package final class ColdRun: Sendable {
     @inline(__always)
     func offset(of block: Int) -> Int { (index.pages.isEmpty ? block : Int(index.pages[block])) &* Self.pageBytes }
 
-    /// The parts of the file that may have keys of these vnodes.
+    /// The parts of the file that may have keys of the wanted *vnodes*, the fixed hash ranges that workers own.
     package func bytes(ofVNodes isWanted: [Bool]) -> [Range<Int>] {
         isWanted.indices.filter { isWanted[$0] }.map { vnode in
             let first = UInt64(vnode) << VNode.shift
@@ -217,7 +218,7 @@ package final class ColdRun: Sendable {
         UInt32(truncatingIfNeeded: xxh3_inline_seed(block + 4, bytes - 4, id &+ UInt64(number)))
     }
 
-    /// Reads everything, so that nothing damaged passes. Returns the number of entries.
+    /// Reads all blocks and checks their checksums. Returns the number of entries.
     package func verify() throws(StateError) -> Int {
         var (cursor, count): (ColdCursor, Int) = (ColdCursor(self), 0)
         defer { cursor.close() }
@@ -230,7 +231,7 @@ package final class ColdRun: Sendable {
     }
 }
 
-/// Goes through the entries of some blocks. Its owner keeps the run, and closes the cursor.
+/// Iterates over the entries in some blocks of a run. The caller must keep the run alive, and close the cursor.
 struct ColdCursor {
     /// The current entry. Its bytes are valid until the cursor moves.
     private(set) var entry: ColdEntry = ColdEntry(hash: 0)

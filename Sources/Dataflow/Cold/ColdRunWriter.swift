@@ -1,6 +1,9 @@
 internal import Glibc
 
-/// Writes a ``ColdRun``, a sorted file of state on disk. The caller must add the entries in order.
+/// Writes a ``ColdRun``: an immutable file of rows sorted by key hash, like an SSTable, in which operators keep state
+/// that has outgrown memory. The writer packs entries into blocks with checksums, and ends the file with an index and a
+/// Bloom filter. Without a file descriptor, it builds the same bytes in memory. The caller must add the entries in
+/// order.
 final class ColdRunWriter {
     private let disk: ColdDisk
     /// nil for a run in memory.
@@ -25,8 +28,8 @@ final class ColdRunWriter {
     }
 
     /// - Parameters:
-    ///   - keys: there will be no more. nil if none will be looked up.
-    ///   - bytes: about its size.
+    ///   - keys: an upper bound for the number of keys, which sizes the filter. nil if no key will be looked up.
+    ///   - bytes: the run's approximate size.
     init(on disk: ColdDisk, descriptor: Int32?, keys: Int?, bytes: Int) {
         (self.disk, self.descriptor) = (disk, descriptor)
         index = ColdRun.Index(filter: keys.map { KeyFilter(keys: $0) } ?? KeyFilter(lines: []))

@@ -2,8 +2,8 @@
 // immutable file of rows, sorted by the hashes of their keys. A key's rows may be spread over several runs, so scans,
 // compactions and look-ups must all combine them. An entry that *resets* its key hides the key's entries in older runs.
 
-/// One store's share of a ``ColdRun``. If the run was written by a worker with other vnodes, only the entries of some
-/// vnodes belong to the store.
+/// One store's share of a ``ColdRun``. Keys are assigned to workers by *vnodes*, which are fixed ranges of hashes. If
+/// the run was written by a worker with other vnodes, only the entries of some vnodes belong to the store.
 struct ColdPart: Sendable {
     let run: ColdRun
     /// For each vnode, whether its entries belong to the store. nil if all entries do.
@@ -120,8 +120,8 @@ extension [ColdPart] {
         return try writer.finish().map { [ColdPart(run: $0)] } ?? []
     }
 
-    /// The rows of some keys, which are ascending. All reads from a file are under way together. A key that a run
-    /// resets is not looked for in older ones.
+    /// Reads the rows of these keys, whose hashes must be ascending. All reads from one file are issued together. A key
+    /// that a run resets is not looked for in older runs.
     ///
     /// - Parameter avoidsCache: whether many reads should go past the kernel's cache.
     func read(_ keys: [UInt64], avoidsCache: Bool, reads: inout Int) throws(StateError) -> ColdBatch {

@@ -1,20 +1,21 @@
 /// Keeps rows by key on disk, for state that exceeds memory ("cold" state). It is a log-structured merge tree, ordered
 /// by the hashes of the keys.
 ///
-/// New rows are sorted into runs in memory, and these runs are written to files. Adding rows needs no read. Use a store
-/// only on its worker's thread.
+/// New rows are sorted into immutable *runs* in memory, and these runs are written to files. Each row has a *weight*:
+/// +1 inserts it and −1 deletes it, so a change needs no read. A *vnode* is a fixed range of hashes, by which keys are
+/// assigned to workers. Use a store only on its worker's thread.
 package final class ColdStore {
     /// What a store is for.
     enum Use {
         case state
-        /// Rows that are read once, all of them. So they need no filters, and no compaction.
+        /// Rows that are read only once, in one full scan. So they need no Bloom filters, and no compaction.
         case queue
         /// A queue in which the rows of a key keep their order and their weights.
         case orderedQueue
     }
 
     let disk: ColdDisk
-    /// The columns whose hash is the key, in all lists.
+    /// The columns that form the key. They are the same in all *lists*, the kinds of rows that the store holds.
     let key: [Int]
     private let use: Use
     private var codec: ColdCodec = ColdCodec()
@@ -24,8 +25,8 @@ package final class ColdStore {
     private let files: ColdFiles
     /// Secondary stores, such as indexes, that have some of this store's values in another order. Snapshots omit them.
     var copies: [ColdStore] = []
-    /// Whether the store has the rows of a table. A table cannot be suspended, so its rows go to disk even if they
-    /// exceed the disk's budget.
+    /// Whether the store has the rows of a SQL table. Unlike a view, a table cannot be suspended when space runs out,
+    /// so its rows go to disk even if they exceed the disk's budget.
     var isOfTable: Bool = false
 
     init(key: [Int], for use: Use = .state, on disk: ColdDisk) {
@@ -46,7 +47,8 @@ package final class ColdStore {
         return other
     }
 
-    /// Another store with the same files, whose rows have other columns. `key` is the same key among these.
+    /// Returns a store that shares this store's files, but converts the rows to other columns. `key` is the position of
+    /// the same key among the new columns.
     func reshaped(_ origins: ColumnOrigins, key: [Int]) -> ColdStore {
         let other = ColdStore(key: key, on: disk)
         other.isOfTable = isOfTable
@@ -103,7 +105,7 @@ package final class ColdStore {
         if use == .state { count(open.entries[start...], times: 1) }
     }
 
-    /// Adds all that a table keeps.
+    /// Adds all rows of an operator's state table.
     func add(all table: StateTable) { table.forEachList { add($1, list: $0) } }
 
     /// Retracts rows that were read from the store.
@@ -186,7 +188,8 @@ package final class ColdStore {
         return try parts.merged(into: writer, addsUp: use != .orderedQueue, areAll: false, on: disk)
     }
 
-    /// Makes a file of the runs in memory. If there is no room, they stay, and count against the views' memory.
+    /// Writes the runs in memory to a file. If the disk has no room, the runs stay, and count against the views'
+    /// memory.
     private func flush() {
         guard !young.isEmpty else { return }
         do throws(StateError) {

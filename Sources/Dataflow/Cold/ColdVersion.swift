@@ -2,6 +2,9 @@ internal import Synchronization
 
 /// An immutable view of the rows that a ``ColdStore``, the on-disk store for large state, had at one point in time.
 /// Queries read such a version while the store goes on changing, and snapshots refer to its files.
+///
+/// This file has the look-ups and scans of a version, and its description in a snapshot. A version consists of *runs*,
+/// which are immutable files sorted by key hash. A *vnode* is a fixed range of these hashes.
 package struct ColdVersion: Sendable {
     var parts: [ColdPart]
     var codec: ColdCodec
@@ -106,7 +109,7 @@ package struct ColdVersion: Sendable {
 }
 
 extension ColdVersion {
-    /// Reverses ``lists``. nil if they are of another kind.
+    /// Rebuilds a version from its ``lists`` in a snapshot. Returns nil if the lists do not describe a version.
     package init?<Failure>(lists: [Int: Delta], open: (_ name: String) throws(Failure) -> ColdRun) throws(Failure) {
         guard let files: Delta = lists[0], files.columns.count == 2, let sums: Column = lists[1]?.columns.first,
             sums.type == .bigint, sums.count == VNode.count

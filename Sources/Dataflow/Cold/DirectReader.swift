@@ -32,8 +32,8 @@ final class DirectReader {
 
     /// Reads the first of these ranges of blocks, as many as fit, and returns where each lies until the next call.
     ///
-    /// It returns none if the first one is too large, or if the kernel refuses. An ordinary read then tells any error
-    /// of the disk.
+    /// The result is empty if the first range is too large, or if the kernel refuses. The caller then falls back to an
+    /// ordinary read, which reports any error of the disk.
     func read(_ wanted: some Sequence<Range<Int>>) -> [UnsafeMutableRawPointer] {
         guard !hasFailed else { return [] }
         var ranges: [direct_range] = []

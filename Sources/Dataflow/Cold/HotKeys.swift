@@ -1,5 +1,6 @@
-/// Keeps the frequent keys of a ``ColdOperator`` in an ordinary operator in memory, so that their rows need no disk
-/// access.
+/// A cache of frequent keys for a ``ColdOperator``, which runs an operator such as a GROUP BY with its state on disk.
+/// This class detects the keys that get many rows, and keeps their state in an ordinary operator in memory, so that
+/// their rows need no disk access.
 ///
 /// A key's state is either here or in the stores on disk, never in both. All keys are written back before anything else
 /// reads the stores, as a snapshot does. A key that is still frequent is loaded again with its next row.
@@ -64,7 +65,8 @@ final class HotKeys {
         return admitted
     }
 
-    /// After an epoch: lets the keys go if they have outgrown their memory, or get few of the rows.
+    /// Called after each *epoch*, a step of the pipeline. Writes the keys back if they have outgrown their memory, or
+    /// get few of the rows.
     func review(_ stores: [ColdStore]) {
         let isDue: Bool = tally.hits + tally.misses > 16 * keyCount
         if isOverfull || isDue && tally.hits < keyCount { release(to: stores) }

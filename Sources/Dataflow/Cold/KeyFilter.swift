@@ -10,7 +10,8 @@ struct KeyFilter: Sendable {
 
     init(lines: [Line]) { self.lines = lines }
 
-    /// The number of lines can be halved three times.
+    /// Creates a filter for this many keys. The number of lines is a multiple of 8, so ``shrink(to:)`` can halve it
+    /// three times.
     init(keys: Int) { lines = Array(repeating: .zero, count: (keys * Self.bitsPerKey / 256 / 8 + 1) * 8) }
 
     @inline(__always)

@@ -1,5 +1,6 @@
-/// Keeps the keys of a ``ColdOperator`` that have many rows in an ordinary operator, so that a change to such a key
-/// need not read all its rows from disk.
+/// A cache for a ``ColdOperator``, which runs an operator with its state on disk and normally loads all rows of a key
+/// to change that key. For a key with a million rows, each small change would then be very slow. So this class keeps
+/// such keys loaded in an ordinary operator.
 ///
 /// Changed rows are written through to the stores at once. So the stores always have all state, and this cache can be
 /// dropped at any time. If the cache exceeds memory, its blocks become mappings of files (``StateDisk``).
@@ -10,7 +11,8 @@ final class LargeKeys {
     /// The hashes of the keys that have received rows lately.
     private var used: Set<UInt64> = []
     private var rowsSinceCount: Int = 0
-    /// A journal for each of the operator's tables.
+    /// For each of the operator's tables, the journal that reports its changed rows, so that they can be written
+    /// through.
     private let journals: [RowJournal]
 
     /// A smaller key is not worth keeping, because it costs little to read it again.

@@ -1,10 +1,13 @@
-// Moves the state of a worker's operators to disk when it outgrows memory, and back when it is small. An operator on
-// disk is "cold": a `ColdOperator` stands in for it. `ColdShape` tells the stand-in how the state is keyed.
+// A *worker* is a thread that computes views with a graph of operators, such as joins and aggregates. This file moves
+// an operator's state to disk ("spills" it) when the state outgrows memory, and back when it is small. An operator in
+// memory is "hot". An operator on disk is "cold": a `ColdOperator` stands in for it, and `ColdShape` tells the stand-in
+// how the state is keyed. An *epoch* is one step of the pipeline, at whose end operators *flush* their pending output.
 
 /// Describes the operator that a ``ColdOperator`` stands in for.
 struct ColdShape {
     /// Makes such an operator without state.
     let make: () -> Operator
+    /// An operator without state, which only answers questions about its kind.
     let blank: Operator
     /// The key of a port's rows.
     let keyColumns: (_ rows: Delta, _ port: Int) -> [Column]
@@ -16,7 +19,7 @@ struct ColdShape {
     var join: OperatorKind.Join.Kind?
     let isUpsert: Bool
     let isAggregate: Bool
-    /// Whether ``LargeKeys`` can have its keys.
+    /// Whether the operator reports its changed rows to a journal, which ``LargeKeys`` needs to cache its keys.
     let hasJournals: Bool
     /// Whether ``HotKeys`` can hold the operator's keys.
     let hasHotKeys: Bool
@@ -137,8 +140,9 @@ extension Worker {
         replace(id, by: hot)
     }
 
-    /// Call this before a snapshot. A restart can compute a ``DerivedView`` only from an operator in memory, so if
-    /// either the view or its operator is on disk, the other goes there too.
+    /// Call this before a snapshot. Snapshots omit a ``DerivedView``, and a restart computes its rows from an
+    /// operator's state. That works only with an operator in memory. So if either the view or its operator is on disk,
+    /// the other goes there too.
     package func spillDerivedViews(to disk: ColdDisk, isCold: (RelationID) -> Bool, spill view: (RelationID) -> Void) {
         let views: [DerivedView] = derivedViews
         for derived in views where isCold(derived.id) { spill(derived.node, to: disk) }
@@ -160,7 +164,8 @@ extension Worker {
         return bytes
     }
 
-    /// As ``join(_:of:_:with:as:)`` does it, if either operator is on disk. Otherwise nil.
+    /// Merges state that was computed again for a part of a view (`slice`) with the remaining state, as
+    /// ``join(_:of:_:with:as:)`` does. Returns nil unless one of the two operators is on disk.
     func joinCold(_ slice: Operator, _ prefilters: [SlicePrefilter], with rest: Node) -> Operator? {
         guard let cold: ColdOperator = slice as? ColdOperator ?? rest.operation as? ColdOperator else { return nil }
         let joined: ColdOperator = ColdOperator(rest.operation, cold.shape, on: cold.disk)

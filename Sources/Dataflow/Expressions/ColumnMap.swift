@@ -1,4 +1,5 @@
-/// Converts the rows of one version of a table or view to the columns of another version, as `ALTER TABLE` would.
+/// Converts the rows of one version of a table or view to the columns of another version, as `ALTER TABLE` would. Sinks
+/// need this when a user changes the columns of their input, while the target system still has rows in the old columns.
 ///
 /// Columns are matched by name. An unmatched new column counts as renamed if the old column at its position has the
 /// same type and a name that is no longer used. Any other new column is NULL, and so is a value that cannot be cast to

@@ -1,5 +1,6 @@
-// Evaluates SQL expressions on batches of rows, a column at a time. A plan names functions only by their keys, so a
-// `CompiledExpression` first looks them up, and throws a `GraphError` if this build lacks one.
+// Evaluates SQL expressions on batches of rows, a column at a time. A stored plan (a *graph* of operators) names each
+// function only by a text, its *key*. So a `CompiledExpression` first looks the functions up, and throws a `GraphError`
+// if this build lacks one.
 
 /// Why a graph cannot run: it names something that this build does not have, or it contradicts itself.
 package struct GraphError: Error, Equatable, CustomStringConvertible {
@@ -22,7 +23,8 @@ package final class CompiledExpression {
     /// The results of shared sub-expressions for the present batch.
     private var shared: [(result: Column, errors: [RowError])?]
 
-    /// The values of the ``Expression/sharingKey``s that are being evaluated. The last one has the number 0.
+    /// The values that the enclosing ``Expression/sharingKey`` calls have computed for their bodies to refer to. The
+    /// last value has the number 0.
     private var values: [(result: Column, errors: [RowError])] = []
 
     /// A plug-in may trap, so it is called only for rows that get as far as its place in a CASE, AND, OR or COALESCE.
@@ -147,7 +149,8 @@ package final class CompiledExpression {
             let subjects: [Expression] = Array(operands[..<(operands.count / 2)])
             var fields: [(values: [Datum], type: DataType)] = []
             for (subject, array) in zip(subjects, operands[subjects.count...]) {
-                // The compiler has folded each array that it could. So this array fails, and every row fails with it.
+                // The SQL compiler has folded each array that it could evaluate. So an array that is no literal fails,
+                // and every row fails with it.
                 guard let values: [Datum] = array.literalElements else { return .isNull(try compile(array)) }
                 fields.append((values, subject.type))
             }

@@ -1,5 +1,6 @@
-// Detects calls with side effects or changing results in an expression. Such calls must not be repeated or skipped, and
-// some must not run on a worker at all.
+// Detects calls with side effects or changing results in an expression, such as `random()` or `nextval()`. The
+// optimiser must not repeat, skip or move such calls. A call of `pg_sleep` must not run on a *worker* at all, because
+// that thread also computes views.
 
 extension Expression {
     /// Whether it calls `nextval`, or one of ``VolatileFunctions``. It must then be computed exactly once for each row.

@@ -1,6 +1,11 @@
-/// Says when a whole view or sink must be held back because rows have failed. A failed row becomes a *dead letter*, and
-/// for some plans nothing tells which results that row would have changed. While such dead letters exist, queries of
-/// the view are refused, and the sink waits.
+/// Says when a whole view or sink must be held back because rows have failed. A row that fails, as on a division by
+/// zero, is set aside as a *dead letter*. Results that depend on the row, such as a sum, are then wrong, and for some
+/// plans nothing tells which results these are. While such dead letters exist, the relation is *held*: queries of the
+/// view are refused, and the sink waits.
+///
+/// This file also finds the rules in the catalog, and works out which ``FailureHold`` a plan needs, that is, which
+/// kinds of dead letters hold it. A failure is *untraced* if a plan cannot find the failed row again by repeating an
+/// expression.
 package struct FailureRule: Sendable {
     package let relation: RelationID
     package let hold: FailureHold
@@ -26,7 +31,7 @@ package struct FailureRule: Sendable {
     }
 }
 
-/// For each relation that has dead letters, the holds that these set off.
+/// For each relation that has dead letters, the kinds of ``FailureHold`` that these dead letters trigger.
 package typealias HoldingLetters = [RelationID: Set<FailureHold>]
 
 extension FailureHold {
@@ -64,14 +69,16 @@ extension CatalogState {
         nodes(upTo: [id]).reversed().compactMap { if case .view(let view) = $0.kind { view.id } else { nil } }
     }
 
-    /// The relations that a rule holds. A sink of dead letters goes on, because it tells what must be corrected.
+    /// The relations that a rule holds. A sink that exports dead letters goes on, because it shows what must be
+    /// corrected.
     package func relations(heldBy rule: FailureRule) -> Set<RelationID> {
         dependents(of: [rule.relation]).filter { id in
             if case .sink(let sink)? = node(self[id]?.node)?.kind { sink.deadLetters == nil } else { true }
         }
     }
 
-    /// The dead letters of a materialized view, and of those that it reads, whose rows a new reader cannot find again.
+    /// Returns the hold that a new reader of a materialized view needs for untraced dead letters of that view, and of
+    /// the views that it reads. nil if there can be none.
     ///
     /// A reader finds failed rows by computing the failing expressions once more from the tables. That misses the rows
     /// that an operator fails by itself, and those whose records the retention has deleted.
@@ -87,8 +94,8 @@ extension CatalogState {
         }.widest
     }
 
-    /// The dead letters that an operator can make by itself, and not in an expression that a plan can compute once
-    /// more.
+    /// Returns the hold for the dead letters that an operator can make by itself, outside any expression that a plan
+    /// could compute once more. nil if there can be none.
     func untracedFailures(in node: GraphNode) -> FailureHold? {
         let types: [DataType] = self.node(node.inputs.first)?.types ?? []
         switch node.kind {
@@ -102,8 +109,8 @@ extension CatalogState {
 }
 
 extension [AggregateCall] {
-    /// How a group can fail, besides ``failGroups``. Sums of integers are left out: they have room for billions of the
-    /// greatest value.
+    /// Returns the hold for the ways in which a group can fail, other than ``failGroups``. Sums of integers are left
+    /// out: they have room for billions of the greatest value.
     package func untracedFailures(over types: [DataType]) -> FailureHold? {
         map { call -> FailureHold? in
             guard let type: DataType = call.argument.map({ types[$0] }) else { return nil }

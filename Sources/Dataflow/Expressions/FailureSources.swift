@@ -1,13 +1,16 @@
-// Analyses stored plans to find where rows can fail, and which results the failed rows could have changed. A failed row
-// becomes a *dead letter* and is missing downstream, which makes an aggregate or an outer join wrong and not just
-// incomplete.
+// A row that fails in a view, as on a division by zero, is set aside as a *dead letter* and is missing downstream.
+// After a filter, the result is then only incomplete. But an aggregate or an outer join would be wrong, so their
+// affected results are *held back*. This file analyses stored plans to find where rows can fail, and whose failed rows
+// can hold back a view's results or be missing from them. Queries and diagnostic reports use the answers to point to
+// the dead letters.
 
 extension CatalogState {
     /// The relations whose failed rows can hold back results of a materialized view or a sink. That includes the
     /// relation itself, and the views that it reads.
     package func failureSources(of relation: Relation) -> Set<RelationID> {
         guard let last: OperatorID = relation.node else { return [] }
-        // For each operator, the relations in which its rows may have failed, and those that may have held them back.
+        // For each operator, `failed` has the relations in which its rows may have failed, and `holding` has the
+        // relations whose failed rows may hold back its results.
         var failed: [OperatorID: Set<RelationID>] = [:]
         var holding: [OperatorID: Set<RelationID>] = [:]
         let all: [GraphNode] = nodes(upTo: [last])
@@ -22,8 +25,8 @@ extension CatalogState {
             if case .process(let process) = node.kind, process.stopsFailedKeys == true {
                 sources.formUnion(inputs[0].union([owners[node.id] ?? node.owner]))
             }
-            // Version 0.6.0 computed the failing arguments of window functions, and values beside row numbers, behind
-            // that step.
+            // Plans of version 0.6.0 computed the failing arguments of window functions, and values beside row numbers,
+            // after the window or ranking step.
             if !own.isEmpty, followsNumbers(node) { sources.formUnion(own) }
             holding[node.id] = sources
         }
@@ -54,7 +57,7 @@ extension CatalogState {
             }
     }
 
-    /// The materialized views in which rows may have failed that this one lacks, the nearest first.
+    /// The materialized views whose failed rows may be missing from this view, the nearest first.
     package func sourcesOfMissingRows(in view: RelationID) -> [RelationID] {
         guard let relation: Relation = self[view], relation.kind == .materializedView, let node = relation.node else {
             return []

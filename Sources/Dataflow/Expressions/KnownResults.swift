@@ -1,7 +1,8 @@
-/// Remembers the results of a costly function by its text argument, so that a repeated text costs only a look-up. It
-/// works like a dictionary encoding, but only where the work is.
+/// A cache for a costly SQL function of a text. Streams often repeat the same texts, such as URLs. So
+/// ``CompiledExpression`` remembers the function's result for each text here, and a repeated text costs only a look-up.
 ///
-/// It is for functions that depend on a single text column. If few texts repeat, it is skipped for a while.
+/// The cache serves only functions in which a single text argument varies. If few texts repeat, the cache is bypassed
+/// for a while.
 final class KnownResults {
     private let function: ScalarFunction
     /// The index of the argument that varies.
@@ -23,8 +24,8 @@ final class KnownResults {
     /// For smaller batches, the look-ups are not worth it.
     private static let rowsMin = 64
     private static let (textsMax, bytesMax) = (1 << 14, 4 << 20)
-    /// Decides after this many rows. If more than half of the texts were new, this many batches are skipped. The same
-    /// happens after a batch with an error.
+    /// The cache is judged after `judgedRows` rows. If more than half of the texts were new, it is bypassed for
+    /// `pausedBatches` batches. The same happens after a batch with an error.
     private static let (judgedRows, pausedBatches) = (1 << 16, 256)
 
     /// nil if the function is cheap or depends on more than one column.

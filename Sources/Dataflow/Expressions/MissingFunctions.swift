@@ -1,5 +1,6 @@
-// Finds the functions that a stored graph of operators needs but this node may lack. A graph names functions by their
-// keys, so a graph from a later release, or one that uses plug-ins, can name a function that is not there.
+// Finds the functions that a stored plan needs but this node may lack, so that the node can refuse the plan with a
+// clear reason. A plan is a graph of operators, and names each function by a text, its *key*. A plan from a later
+// version of Dataprism, or a plan that uses plug-ins, can name a function that is not installed here.
 
 extension GraphNode {
     /// The key of the first function that this build lacks, or nil if there is none. Functions of plug-ins do not

@@ -1,5 +1,6 @@
-/// A bug of earlier releases that has left wrong plans or wrong rows in stored views, tables or sinks. The list lets an
-/// upgraded node repair the damage.
+/// A bug in earlier versions of Dataprism that has left wrong plans or wrong rows in stored views, tables or sinks.
+/// Fixing the code does not fix what is stored, so this list lets an upgraded node repair the damage. In this file, a
+/// *release* is a version of the software.
 ///
 /// A release that corrects such a bug adds a case here, with the next revision, and raises ``FaultReview/passed``. The
 /// node then finds the affected relations by signs in their plans, marks their answers as stale, and computes them
@@ -107,8 +108,9 @@ extension StoredOperators {
         }
     }
 
-    /// Whether a sink reads one of its tables, but not all that it looks up by append time. A start then read the
-    /// events up to that sink's last batch before the rows that they look up.
+    /// Whether some sink reads a table of this plan, but not all tables in which the plan looks up rows by append time.
+    /// In affected releases, a starting node then read the events up to that sink's last batch before it read the rows
+    /// that these events look up.
     fileprivate var looksUpBesideSinkOfEvents: Bool {
         let lookedUp: Set<RelationID> = nodes.lookedUpTables
         guard !lookedUp.isEmpty else { return false }
@@ -138,7 +140,8 @@ extension StoredOperators {
         }
     }
 
-    /// Whether it is a sink that keeps a value for each key, and whose template has put values into keys as they were.
+    /// Whether the relation is a sink that keeps a value for each key, and whose key template has inserted column
+    /// values without escaping them.
     fileprivate var mayHaveMergedKeys: Bool {
         guard case .sink(let sink)? = catalog.node(relation.node)?.kind, sink.options["escaped"] == nil else {
             return false

@@ -1,13 +1,19 @@
-/// A relation whose rows may be wrong, because they were computed by a release with a bug that has since been fixed.
+/// A table, view or sink whose rows may be wrong, because they were computed by an earlier *release* (version) of
+/// Dataprism with a bug that has since been fixed.
+///
+/// After an upgrade, the node looks for the signs of each ``KnownFault`` in the stored plans, marks the answers of
+/// affected relations as *stale*, and computes them again. A relation's *review* records how far it was checked. This
+/// file finds the affected relations, explains their state to the user, and gives a new relation its first review.
 package struct OutdatedRelation: Sendable {
     package let relation: Relation
     package let faults: [KnownFault]
 
-    /// Whether its rows may be wrong now, so that answers must be marked as stale. Few tables with several versions
-    /// have had another key, so such a table is not marked before the driver has looked at its topic.
+    /// Whether the rows may be wrong now, so that answers must be marked as stale. The fault `returnedRows` needs a
+    /// change of the primary key, which few tables have had. So a table with only this fault is not marked until the
+    /// cluster's leading node has examined the table's records and stored a review.
     package var isStale: Bool { relation.review.map { $0.isDormant != true } ?? (faults != [.returnedRows]) }
 
-    /// Whether the rows may be wrong, and only a decision of the owner can change that.
+    /// Whether the rows may be wrong, and only a decision of the user who owns the relation can change that.
     package var waitsForOwner: Bool { isStale && relation.review?.obstacle != nil && relation.inactive == nil }
 
     /// What is wrong, and what happens next or what the owner can do.

@@ -1,11 +1,13 @@
-// Earlier releases had bugs that compiled some statements into plans with another meaning. The tests here recognise
-// such plans in the catalog, so that `KnownFault` can have the affected views computed again.
+// Earlier versions of Dataprism had bugs that compiled some SQL statements into plans with another meaning. These plans
+// are still stored in the catalog after an upgrade. The predicates here recognise them, so that `KnownFault` can have
+// the affected views computed again.
 
 extension StoredOperators {
-    /// Whether a join may have only the solved form of a condition that did not hold for all values.
+    /// Whether a join may have kept only the *solved* form of its condition, in which the terms of a subtraction were
+    /// moved across the comparison. That form is not equivalent for NULL, NaN or infinite values.
     ///
-    /// The plan has lost the written condition, so the statements must say whether there was a difference in it. A
-    /// single difference of times or of integers was solved correctly.
+    /// The plan has lost the written condition, so the SQL text must tell whether there was a subtraction. A single
+    /// difference of times or of integers was solved correctly.
     var joinsBySolvedCondition: Bool {
         let hasCondition: Bool = nodes.contains { node in
             switch node.kind {

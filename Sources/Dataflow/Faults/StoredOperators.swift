@@ -1,7 +1,8 @@
 /// The operators that compute one relation from the tables and materialized views that it reads, including operators
 /// that it shares with other relations.
 ///
-/// ``KnownFault`` inspects these operators to find out whether a bug of an earlier release affects the relation.
+/// After an upgrade, ``KnownFault`` inspects these operators to find out whether a bug in an earlier version of
+/// Dataprism has left the relation with a wrong plan or wrong rows.
 package struct StoredOperators {
     package let relation: Relation
     /// The operators, in topological order.

@@ -1,7 +1,8 @@
 import Glibc
 
-/// Generates the Nexmark events (github.com/nexmark/nexmark) directly as columns. An event depends only on the seed and
-/// its number.
+/// Makes up the events of Nexmark (github.com/nexmark/nexmark), a standard benchmark for stream processors that
+/// simulates an online auction. The events are generated directly as columns. An event depends only on the seed and its
+/// number, so any range of events can be generated again.
 ///
 /// Of 50 events the first is a person, the next three are auctions and 46 are bids. All columns are generated, even
 /// those that nobody reads.
@@ -300,7 +301,8 @@ package final class NexmarkGenerator: Sendable {
         Column(type: type, count: rows, validity: nil, values: buffer, bytes: nil)
     }
 
-    /// Adds the metadata columns. A virtual record's append time is its event time.
+    /// Adds the metadata columns. A generated record is never appended to the log, so its append time is its event
+    /// time.
     private func delta(_ partition: Int, _ offsets: [Int64], _ times: Column, _ columns: [Column]) -> Delta {
         let rows = offsets.count
         let partitions = Column(type: .integer, count: rows) { (out: UnsafeMutableBufferPointer<Int32>) in

@@ -1,6 +1,7 @@
-// Says which worker owns each key, also while keys move between workers. Keys are hashed to *vnodes* (virtual nodes),
-// and each vnode belongs to one worker. A large vnode moves in several steps, so it can be split between two workers
-// for a while.
+// Says which *worker* (a thread that computes views) owns each key, also while the cluster is rebalanced and keys move
+// between workers. Keys are hashed to *vnodes* (virtual nodes), and each vnode belongs to one worker. A large vnode
+// moves in several steps, so it can be split between two workers for a while. `KeyTargets` lists the keys that leave a
+// worker in one such step.
 
 /// A large vnode moves in *parts*. A key's part is the first 16 bits of its hash.
 extension VNode {
@@ -48,7 +49,8 @@ package struct KeyOwners: Hashable, Sendable, Codable {
         return all
     }
 
-    /// See ``ExchangeOperator/owners``.
+    /// The routing table for ``ExchangeOperator/owners``: the owner of each vnode, or of each part while a vnode is
+    /// split.
     var routes: [Int32] { split == nil ? vnodes : parts }
 }
 

@@ -23,7 +23,7 @@ final class NextHashTable {
 
     deinit { StateMemory.free(places, count: ownCount) }
 
-    /// Does this share of the work that is left. Returns whether it has all keys.
+    /// Does this fraction of the remaining work. Returns whether the new table has all keys now.
     func advance(by share: Double, _ keys: KeyTable) -> Bool {
         let left: Int = (capacity - cleared) / Self.clearsPerKey + Int(keys.slotEnd - end)
         var work = Int(Double(left) * share) + 1

@@ -1,6 +1,9 @@
-/// Takes state out of a worker's tables between two epochs, and sends it to other workers when the cluster is
-/// rebalanced. Keys are hashed to *vnodes*, and the rows of a vnode follow it to its new owner. The rows travel in the
-/// form that a snapshot uses.
+/// When a node joins or leaves, keys get new owners among the *workers*, the threads that compute views. The operators'
+/// state for these keys must follow. This class takes that state out of one worker's state tables, in memory or on disk
+/// ("cold"), and sends it to the new owners. It runs between two *epochs*, the steps of the pipeline.
+///
+/// Keys are hashed to *vnodes*, fixed hash ranges, and the rows of a vnode follow it to its new owner. The rows travel
+/// in the form that a snapshot uses.
 package final class StateSender {
     /// Which rows of a table go where.
     package enum Route {
@@ -14,7 +17,7 @@ package final class StateSender {
     /// The cost of the rows that were sent, and of the rows that were read to find them. See ``cost(of:)``.
     package private(set) var sentBytes: Int = 0
     package private(set) var scannedBytes: Int = 0
-    /// Whether ``Route/portion(_:to:)`` has left rows.
+    /// Whether rows remain in a table after ``Route/portion(_:to:)`` has sent its share.
     package private(set) var hasMore: Bool = false
     private let put: (_ rows: Delta, _ table: String, _ list: Int, _ target: Int) -> Void
 
@@ -144,7 +147,8 @@ package final class StateSender {
         }
     }
 
-    /// Returns whether it has stopped at the limit.
+    /// Sends the rows in a range of hashes, and removes them from the store. Returns whether it has stopped at
+    /// `rowsMax`.
     private func sendCold(
         _ hashes: ClosedRange<UInt64>, rowsMax: Int, _ store: ColdStore, of table: StateTable, to target: Int
     ) -> Bool {

@@ -1,5 +1,7 @@
-// The operations on a table of operator state that rebalancing needs: finding each row's vnode (the hash range that
-// decides its worker), removing the rows that another worker has taken, and adding the rows that arrive.
+// When the cluster is rebalanced, keys move between workers, and the operators' state (a `StateTable`) must follow.
+// This file has the operations for that: finding each row's *vnode* (the hash range that decides its worker), removing
+// the rows that another worker has taken, and adding the rows that arrive. A large vnode moves in several smaller hash
+// ranges, its *parts*.
 
 extension StatePlacement {
     package var isByVNode: Bool {
@@ -33,8 +35,8 @@ extension StateTable {
         return keys != nil && placeInKey != nil
     }
 
-    /// Notes the parts of more keys. Returns how many slots it has read, which is fewer than `keysMax` once all are
-    /// known.
+    /// Computes and caches the parts of up to `keysMax` more keys. Returns how many key slots it has read, which is
+    /// fewer than `keysMax` once all parts are known.
     package func findParts(keysMax: Int) -> Int {
         guard hasVNodeInKey, let keys else { return 0 }
         let range = keys.parts.end..<keys.parts.end + Int32(min(keysMax, Int(keys.slotEnd - keys.parts.end)))
@@ -69,8 +71,8 @@ extension StateTable {
 
     /// Removes keys that another worker has got.
     ///
-    /// - Parameter vnodes: set if all keys of these go before the next snapshot. That then names the vnodes, and not
-    ///   each key.
+    /// - Parameter vnodes: set if all keys of these vnodes leave before the next snapshot. That snapshot then names the
+    ///   vnodes as removed, and not each key.
     func remove(_ slots: [Int32], of vnodes: [Int]? = nil) {
         if let vnodes, let keys, isKeyedByColumns, !keys.isReferredTo {
             keys.leave(slots, vnodes: vnodes)

@@ -1,6 +1,10 @@
-// The worker's part in rebalancing. Keys are hashed to *vnodes*, and each vnode belongs to one worker. Between two
-// epochs, a worker can give the state of some vnodes to other workers, take theirs, and route its rows to the new
-// owners.
+// When nodes join or leave, or the load is uneven, keys move between *workers*, the threads that compute views. This
+// file has one worker's part in such a move. Keys are hashed to *vnodes*, and each vnode belongs to one worker. A large
+// vnode moves in smaller *parts*, and is *split* between two workers meanwhile.
+//
+// Between two *epochs* (steps of the pipeline), the worker lists the state that must leave, and points its *exchanges*,
+// the operators that route rows by key, to the new owners. A new worker can also take over the operators of a stopped
+// worker. The rows that are sent to each vnode are counted as a measure of its load.
 
 extension Worker {
     /// The tables of one operator.
@@ -19,7 +23,8 @@ extension Worker {
         }
     }
 
-    /// Runs work on an operator's tables, unless it was given up.
+    /// Runs work on an operator's tables, and discards the errors of rows meanwhile. Does nothing if the operator has
+    /// been stopped.
     package func work(on id: OperatorID, _ body: () -> Void) {
         guard let node = nodes[id], !node.stop.isSet else { return }
         let errors: (any RowOutput)? = node.operation.errors.take()
@@ -46,7 +51,8 @@ extension Worker {
             (node.operation as? ColdOperator)?.forgetLargeKeys()
         }
         guard hadEmptyKey != ownsEmptyKey else { return [] }
-        // A total has its row only where the empty key is, and a recursion cannot lose single keys.
+        // An aggregate without GROUP BY has its row only on the owner of the empty key, and a recursion cannot remove
+        // single keys. So such operators are replaced by empty ones.
         let whole: [OperatorID] = movingOperators.filter {
             $0.tables[0].place == .columns([]) && $0.tables[0].drop == nil && $0.tables[0].removeKeys == nil
                 && !isCold($0.id)
@@ -60,8 +66,9 @@ extension Worker {
         for id in ids { work(on: id) { nodes[id]?.operation.flush { _ in } } }
     }
 
-    /// A partial aggregate has groups for whole vnodes, which move with their last parts. So while a vnode is split,
-    /// one more exchange takes the taker's rows back to these groups. Returns those exchanges.
+    /// A partial aggregate keeps its groups by whole vnodes, and the groups move only with their vnode's last part. So
+    /// while a vnode is split, an extra exchange sends the rows of the moved parts back to the old owner, which has the
+    /// groups. Adds or removes these exchanges, and returns their ids.
     private func updateDetours() -> Set<OperatorID> {
         var all: [Node] = []
         var detours: Set<OperatorID> = []
@@ -102,7 +109,8 @@ extension Worker {
         return KeyTargets(of: index, from: placed(below: parts.lowerBound), to: new)
     }
 
-    /// Before the first epoch: goes on with the operators of a worker that has stopped between two epochs.
+    /// Adopts the operators, with their state, of a worker that has stopped between two epochs. Call it before this
+    /// worker's first epoch.
     package func takeOver(_ former: Worker) throws(StateError) {
         for case (let spec, let fresh?) in installed where !fresh.tables.isEmpty {
             guard let old = former.nodes[spec.id], !old.stop.isSet else {

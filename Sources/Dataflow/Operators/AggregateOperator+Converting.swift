@@ -1,7 +1,10 @@
-// Lets a new version of a GROUP BY view start from the groups of the old version instead of a replay of the log. That
-// works if the keys are the same, and `StateConversion` says how to get each new aggregate from the old aggregates.
+// When a user changes a GROUP BY view, for example by removing an aggregate, computing the new version from all records
+// in the log could take long. This file lets the new version copy the groups of the old version instead. That works if
+// the keys are the same, and `StateConversion` says how to get each new aggregate from the old aggregates.
 
 extension AggregateOperator {
+    /// Copies all groups of `former` into this operator. `sources` says, for each of this operator's calls, where its
+    /// state comes from.
     func takeGroups(of former: AggregateOperator, _ sources: [StateConversion.CallSource]) throws(StateError) {
         for start in stride(from: 0, to: former.keys.slotEnd, by: Delta.rowsMax) {
             let scratch: Int = DecimalScratch.count

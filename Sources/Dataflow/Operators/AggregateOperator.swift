@@ -1,5 +1,9 @@
-/// The operator for GROUP BY, which keeps the aggregates of each group's rows. At the end of an epoch (the *barrier*),
-/// a changed group emits at most one retraction and one insertion. A group without rows disappears.
+/// The operator for GROUP BY, which keeps each group's aggregates up to date as rows are inserted and retracted
+/// (deleted). The pipeline advances in steps, called *epochs*. At the end of an epoch, a changed group emits at most
+/// one retraction of its old result and one insertion of its new result. A group without rows disappears.
+///
+/// The operator also drops groups that are too old to change, and writes and reads its groups for snapshots. A group is
+/// identified by its *slot*, a small integer.
 ///
 /// If equal values of a group column may print differently (1.0 and 1.00), the group shows the least encoding among its
 /// values, which a hidden `min` keeps.
@@ -8,7 +12,8 @@ final class AggregateOperator: Operator {
     let inputTypes: [DataType]
     let keys: KeyTable
     let encoded = EncodedKeys()
-    /// Encodes the columns that keep groups apart.
+    /// Encodes the columns whose hash range (vnode) is a hidden part of the group's key; see
+    /// ``OperatorKind/Aggregate/apart``.
     private let apart: KeyEncoder?
     var calls: [Call] = []
     var distincts: [Distinct] = []
@@ -23,8 +28,9 @@ final class AggregateOperator: Operator {
     private var before: [Before] = []
     /// For each touched group, whether it had a row before.
     private var existed: [Bool] = []
-    /// Shows one row even if there is no input, since there are no group columns. Only the owner of the empty key does
-    /// this; on other workers, which have part of the input, the total is a group like any other.
+    /// Whether the operator shows one row even without input, as an aggregate without GROUP BY must. Only the worker
+    /// that owns the empty key does this. On other workers, which have part of the input, the total is a group like any
+    /// other.
     private let keepsGlobalRow: Bool
     var globalRowDue: Bool
     var pace = ExpiryPace()
@@ -371,7 +377,8 @@ final class AggregateOperator: Operator {
         }
     }
 
-    /// Groups may have seen retractions before their insertions, so they have no results.
+    /// Emits nothing: in an incomplete epoch, groups may have seen retractions before their insertions, so they have no
+    /// valid results.
     override func abandonEpoch() {
         (touched, before, texts, rowsInEpoch) = ([], [], nil, 0)
         journaled = []
@@ -615,7 +622,7 @@ final class AggregateOperator: Operator {
         guard list == 0 || states.indices.contains(list - 1) && states[list - 1].isKeptAsRows else {
             throw StateError("groups have no list \(list)")
         }
-        // New sums take the place of these.
+        // A retraction of a group's sums is skipped, because the group's new sums follow and overwrite the old ones.
         if list == 0, rows.count > 0, rows.weight(at: 0) < 0 { return }
         var slots = [Int32](repeating: 0, count: rows.count)
         keys.encoder.encode(Array(rows.columns[..<width]), count: rows.count, into: encoded)

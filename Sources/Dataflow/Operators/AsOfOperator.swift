@@ -1,9 +1,11 @@
-/// The operator for AS OF joins, which pair each left row with the nearest right row in time. See ``AsOfSide`` for what
-/// early and late mean.
+/// The operator for AS OF joins, which pair each left row with the nearest right row in time, its *partner*. An example
+/// is a trade with the last price before it. A join that looks ahead in time sorts in reverse, so *early* and *late*
+/// refer to the order of ``AsOfSide``.
 ///
-/// All rows wait for the end of the epoch. Then the right side changes first, and the stored left rows whose partner
-/// has changed are corrected. So the epoch's left rows meet their partners once, and a join that `waits` retracts
-/// nothing.
+/// All rows wait for the end of the *epoch*, the pipeline's present step. Then the right side's changes are applied
+/// first, and the stored left rows whose partner has changed are retracted and emitted anew. So the epoch's left rows
+/// meet their partners only once. If the plan sets `waits`, a left row arrives only when its partner is final, so the
+/// row is not stored and never retracted.
 final class AsOfOperator: Operator {
     private typealias Entry = AsOfSide.Entry
 
@@ -44,7 +46,8 @@ final class AsOfOperator: Operator {
     }
 
     override func beginEpoch(watermarks: [RelationID: Int64]) {
-        // Events that wait for a second copy still need the versions of their times.
+        // While a source loads a table for a second time, the events that look it up wait. They still need the versions
+        // of their own times, so the watermark is held at the time from which they wait.
         let awaited: [RelationID] = spec.isLookup == true ? spec.leftExpiry?.sources ?? [] : []
         self.watermarks = watermarks
         for table in awaited {
@@ -76,10 +79,10 @@ final class AsOfOperator: Operator {
         }
     }
 
-    /// The watermarks go too: a later worker may take the rows back to a snapshot.
+    /// Also forgets the watermarks, because a later worker may roll the rows back to a snapshot.
     override func abandonEpoch() { (batches, batchBytes, watermarks) = (([], []), 0, [:]) }
 
-    /// The latest right row that serves a left one.
+    /// Finds the latest right row that can be the partner of a left row.
     private func partner(of entry: Entry, in slot: Int32) -> Entry? {
         guard slot >= 0 else { return nil }
         var end: Int = right.rows.lists.search(slot) { right.compareTimes($0, entry, of: left) < reach }

@@ -1,9 +1,12 @@
 internal import CXXHash
 
-/// A sink that reads every column of every row, and keeps a count and a checksum.
+/// A sink that discards its rows, like /dev/null, and keeps only a count and a checksum. It reads every column of every
+/// row. So a pipeline can be measured, and two computations of the same rows can be compared, without any external
+/// system.
 ///
-/// The checksum is the sum over all rows of weight × hash, wrapping at 64 bits. So it does not depend on order, and a
-/// retraction subtracts what the insertion added.
+/// The checksum is the sum over all rows of weight × hash, wrapping at 64 bits. A row's *weight* is +1 for an insertion
+/// and −1 for a retraction. So the checksum does not depend on order, and a retraction subtracts what the insertion
+/// added.
 ///
 /// The hash of a row starts at 0; each column, from left to right, makes h = XXH3_64(value, seed: h). A value has these
 /// bytes, little-endian:

@@ -1,8 +1,9 @@
 internal import CXXHash
 
-/// A fast variant of ``TopNOperator`` that keeps the first few rows of each partition, by row number, for append-only
-/// input. At the end of an epoch (the *barrier*), a changed partition emits the difference between its old and new
-/// rows.
+/// Keeps the first few rows of each partition, such as the three highest bids of each auction. It is a fast variant of
+/// ``TopNOperator`` for `row_number()` with a small limit, over input that never deletes rows. At the end of each
+/// *epoch* (a step of the pipeline), which is called the *barrier*, a changed partition emits the difference between
+/// its old and new rows.
 ///
 /// Each partition is a record of fixed size in one flat buffer, so millions of them need neither heap blocks nor chains
 /// of pointers. If a partition is full, the first sort key shows that a row ranks too low, and the row is dropped

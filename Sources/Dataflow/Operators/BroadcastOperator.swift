@@ -1,5 +1,6 @@
-/// Sends every row to every worker, for an operator that needs a full copy of its input on each worker. Local rows and
-/// rows from other workers are passed on in the same way.
+/// A view is computed by several *workers* (threads, on any node), each of which has a share of the rows. This operator
+/// sends every row to every worker, for a later operator that needs a full copy of its input on each of them. Local
+/// rows and rows from other workers are passed on in the same way.
 final class BroadcastOperator: Operator {
     private let index: Int
     private let workerCount: Int

@@ -1,10 +1,12 @@
-/// Pre-aggregates the rows of frequent keys before an exchange sends them to other workers. Otherwise the worker of a
-/// key that half of all rows have would become the slowest. It also combines equal rows before each is copied to its
-/// windows.
+/// Pre-aggregates the rows of frequent keys, as a combiner in MapReduce does, before an *exchange* sends each row to
+/// the worker thread that owns its key. Otherwise, if half of all rows had the same key, that key's worker would hold
+/// up all others. ``ExpandOperator`` also uses this class, to combine equal rows before it copies each row into several
+/// time windows.
 ///
-/// The aggregates that follow give the same results. Rows that are equal in the columns that must stay become one row
-/// with the sum of their weights. Columns of which only sums matter have the sum in one row of weight 1, and 0 in the
-/// other rows. Nothing is kept from batch to batch, and if no key is frequent, the cost is one counter update per row.
+/// The aggregates that follow give the same results. Each row has a *weight*, the number of copies that it stands for.
+/// Rows that are equal in the columns that must stay become one row with the sum of their weights. Columns of which
+/// only sums matter have the sum in one row of weight 1, and 0 in the other rows. Nothing is kept from batch to batch,
+/// and if no key is frequent, the cost is one counter update per row.
 package final class Combiner {
     private let spec: OperatorKind.Combine
     private let types: [DataType]

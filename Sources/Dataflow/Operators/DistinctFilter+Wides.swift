@@ -1,6 +1,6 @@
-// The part of `DistinctFilter` for values that are equal in SQL but differ in their bytes, such as 1.0 and 1.00.
-// `DISTINCT` must count such values once. That includes *wide* numerics, which have too many digits for a fixed-size
-// value.
+// `DistinctFilter` removes duplicates for aggregates such as `sum(DISTINCT x)`. This file has its part for values that
+// are equal in SQL but differ in their bytes (their *encoding*), such as 1.0 and 1.00. `DISTINCT` must count such
+// values once. That includes *wide* numerics, which have too many digits for the usual fixed-size ("narrow") form.
 
 extension DistinctFilter {
     /// Like ``changes(_:filters:_:)``, for numerics of which some are wide. They are compared without trailing zeros,

@@ -2,9 +2,9 @@
 /// passes only the first insertion and the last retraction of a value to the aggregate. All `DISTINCT` aggregates of
 /// one argument share a filter, even if their FILTER clauses differ.
 ///
-/// Of values that SQL calls equal, the least encoding present counts. Where that matters (the scale of a sum of
-/// numerics, the fields of a sum of intervals) all encodings are kept, and when the least encoding changes, the
-/// aggregate gets a retraction and an insertion.
+/// Values that SQL calls equal can differ in their bytes, their *encoding*, as 1.0 and 1.00 do. The least encoding that
+/// is present then counts. Where that matters (the scale of a sum of numerics, the fields of a sum of intervals), all
+/// encodings are kept, and when the least encoding changes, the aggregate gets a retraction and an insertion.
 final class DistinctFilter {
     /// The pairs of group slot and value, compared by SQL's equality.
     private var values: KeyTable
@@ -123,7 +123,7 @@ final class DistinctFilter {
         }
     }
 
-    /// Lends the numbers of the rows that count; nil stands for all.
+    /// Passes the numbers of the rows that count to `body`, or nil if all rows count.
     private static func withCounted(
         _ rows: Rows, _ filter: Column?, _ body: (UnsafeBufferPointer<Int32>?) -> Void
     ) {

@@ -1,9 +1,12 @@
-/// Wraps a filter or a projection that calls a volatile function, such as `random()`. It makes sure that the inner
-/// operator sees each input row once, and sees equal rows one by one, so that each gets its own value.
+/// Wraps a filter or a projection that calls a volatile function, such as `random()`, so that each row draws its own
+/// value exactly once. Without this wrapper, three equal rows could travel as one row with the count (*weight*) 3, and
+/// share one value. And a row that is inserted and then retracted would get two different values, which no longer
+/// cancel. So the wrapper first cancels such pairs, and then passes equal rows to the inner operator one by one.
 final class DrawingOperator: Operator {
     private let inner: Operator
     private let types: [DataType]
-    /// Whether rows wait for the end of the epoch, because the input may retract rows, as an outer join does.
+    /// Whether rows wait for the end of the *epoch*, the pipeline's present step, because the input may retract rows,
+    /// as an outer join does.
     private let waits: Bool
     private var held: [Delta] = []
     private var heldBytes: Int = 0

@@ -1,5 +1,7 @@
-/// Counts the encodings in which one SQL value occurs, such as 1.0 and 1.00, so that ``DistinctFilter`` can always show
-/// the least encoding that is present. The encodings are kept in ascending order, with weights that are not zero.
+/// Values that are equal in SQL can differ in their bytes, their *encoding*, as 1.0 and 1.00 do. The result of
+/// `sum(DISTINCT x)` must not depend on which of them came first. So ``DistinctFilter`` uses this type to count the
+/// rows of each encoding of one value, and always shows the least encoding that is present. The encodings are kept in
+/// ascending order, with counts (*weights*) that are not zero.
 struct Encodings<Value: DistinctValue> {
     private var all: [(encoding: Value, weight: Int64)] = []
 

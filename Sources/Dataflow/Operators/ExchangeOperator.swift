@@ -1,9 +1,10 @@
-/// Shuffles rows between workers, so that all rows of a key meet on one worker for a join or an aggregate. A key is
-/// hashed to a *vnode*, and its rows go to the worker that owns that vnode.
+/// Shuffles rows between *workers*, the threads that compute views, so that all rows of a key meet on one worker for a
+/// join or an aggregate. A key is hashed to a *vnode*, a fixed range of hashes, and its rows go to the worker that owns
+/// that vnode.
 ///
-/// Each exchange splits its batches, so after a few exchanges, rows would travel one by one. If an exchange has had
-/// several batches in its last epoch, small batches wait for more rows or for the end of the epoch, and go on as one
-/// batch. Other rows pass on at once.
+/// Each exchange splits its batches, so after a few exchanges, rows would travel one by one. If an exchange has
+/// received several batches in the last *epoch* (a step of the pipeline), small batches wait for more rows or for the
+/// end of the epoch, and go on as one batch. Other rows pass on at once.
 final class ExchangeOperator: Operator {
     private let key: [Int]
     private let index: Int
@@ -11,7 +12,7 @@ final class ExchangeOperator: Operator {
     private let encoder: KeyEncoder
     private let encoded = EncodedKeys()
     private let send: (Int, Delta) -> Void
-    /// The owner of each vnode, or of each part while a vnode is split.
+    /// The owner of each vnode. While a large vnode moves in smaller parts, the owner of each part.
     var owners: [Int32]
     private let counter: VNodeCounter
     private let combiner: Combiner?

@@ -1,5 +1,9 @@
 /// The operator for set-returning functions, such as `unnest`, which turn each input row into any number of rows. These
-/// rows get the weight of the input row. If a function fails on a row, the row goes to the operator's errors instead.
+/// rows get the input row's *weight*, which is +1 for an insertion and −1 for a retraction. If a function fails on a
+/// row, the row goes to the operator's errors instead.
+///
+/// The operator also copies rows into overlapping time windows. If the plan allows that (`panes`), rows that fall into
+/// the same windows are first combined, so that fewer copies are made.
 final class ExpandOperator: Operator {
     private let spec: OperatorKind.Expand
     private let calls: [Call]

@@ -1,5 +1,7 @@
-/// Decides when an operator should search its state for expired entries. A search visits all entries, so it waits until
-/// enough new entries have arrived to keep the cost per entry constant. Dropping state late changes no answer.
+/// Operators such as time-window aggregates drop entries that are too old to matter, or their state would grow forever.
+/// This type decides when an operator should search its state for such expired entries. A search visits all entries, so
+/// it waits until enough new entries have arrived to keep the cost per entry constant. Dropping state late changes no
+/// answer.
 struct ExpiryPace {
     /// A lower bound for the timestamps of all entries.
     private(set) var oldest = Int64.max

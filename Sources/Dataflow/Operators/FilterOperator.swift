@@ -1,4 +1,5 @@
-/// Passes on the rows for which a condition is true, with their weights unchanged. It keeps no state.
+/// The operator for `WHERE`. It passes on the inserted or retracted rows for which a condition is true, and keeps no
+/// state. If the condition fails on a row, the row goes to the operator's errors instead.
 final class FilterOperator: Operator {
     private let condition: CompiledExpression
     private let plugins: [String]

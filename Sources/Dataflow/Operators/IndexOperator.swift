@@ -1,8 +1,12 @@
-/// Keeps rows by key, so that the joins of any number of views can look them up in one shared copy. Until the worker's
-/// epoch ends, a reader can see the rows both with and without that epoch's changes.
+/// Keeps rows by key, so that the joins of any number of views can look them up in one shared copy, instead of each
+/// storing its own. The rows are in memory, or on disk ("cold") if they have outgrown memory.
 ///
-/// If its key is the key of a table, the operator keeps only the changes, and the other rows are read from the table;
-/// see ``TableLookup``.
+/// The pipeline advances in steps, called *epochs*. When several inputs of a join change in one epoch, some look-ups
+/// must see these changes and others must not, or a pair of new rows would be counted twice. So until the epoch ends, a
+/// ``LookupOperator`` can see the rows both with and without that epoch's changes.
+///
+/// If the index's key is the primary key of a table, the operator keeps only the changes, and the other rows are read
+/// from the table; see ``TableLookup``.
 final class IndexOperator: Operator {
     /// The rows of the last epoch, unless they are in ``cold``.
     private var stored: Arrangement

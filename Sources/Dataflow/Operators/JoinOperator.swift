@@ -1,11 +1,12 @@
 /// The incremental hash join, for inner, outer, semi and anti joins. It stores the rows of both sides. Each batch is
 /// matched with the stored rows of the other side, and is then stored itself.
 ///
-/// Matching pairs are emitted at once, because a pair's weight is just the product of its rows' weights. Whether a row
-/// is shown without a partner (in a semi join: with one) depends on how many partners it has. Such changes wait for the
-/// end of the epoch, the *barrier*, so that a partner that is replaced within an epoch does not seem to disappear; see
-/// ``Arrangement/Tally``. But an outer join does not wait while a side only gains rows: in a chain of such joins, each
-/// would double the rows that are still to be retracted.
+/// A row's *weight* counts its copies, and is negative for a retraction. Matching pairs are emitted at once, because a
+/// pair's weight is just the product of its rows' weights. Whether a row is shown without a partner (in a semi join:
+/// with one) depends on how many partners it has. Such changes wait for the *barrier*, the end of the pipeline's
+/// present step (*epoch*), so that a partner that is replaced within an epoch does not seem to disappear; see
+/// ``Arrangement/Tally``. But an outer join does not wait while a side only gains rows: in a chain of outer joins, each
+/// waiting join would double the rows that are still to be retracted.
 ///
 /// A plain `EXISTS` or `NOT EXISTS` keeps only a count for each key of its right side. If it can look up its left rows
 /// in a table, it keeps nothing else.
@@ -20,7 +21,7 @@ final class JoinOperator: Operator {
     private(set) var comparedPairs: Int64?
     /// Whether all rows of the constant side, if there is one, have arrived.
     private var isComplete = false
-    /// Bit *p* is set if port *p* has taken rows back since the last barrier.
+    /// Bit *p* is set if input *p* has retracted rows since the last barrier.
     private var shrunkPorts: Int = 0
     /// Rows that arrived while the table of ``lookup`` had emitted only a part of its changes.
     private var early: [Delta] = []

@@ -1,5 +1,7 @@
-/// One step of a multiway join, which looks up its rows' partners in an index. The rows wait until the index has all
-/// changes of the epoch.
+/// One step of a join of several relations. Instead of storing intermediate results, such a join sends each changed row
+/// through a chain of these operators. Each looks up the matching rows of one other relation in a shared
+/// ``IndexOperator``, and emits the joined rows. Input rows wait until the index has received all changes of the
+/// *epoch*, the pipeline's present step.
 final class LookupOperator: Operator {
     private let spec: OperatorKind.Lookup
     /// An arrangement without rows, which only encodes keys.

@@ -1,9 +1,11 @@
 /// The base class of the operators in a worker's graph, such as filters, joins and aggregates. An operator turns
 /// changes of its inputs into changes of its output, so that a view is updated without being computed again.
 ///
-/// In each epoch, the ``Worker`` passes batches to ``process(_:port:emit:)``. When all inputs have reached the barrier,
-/// which ends their rows for the epoch, the worker calls ``flush(_:)``. An operator may emit rows as they come, or wait
-/// for the flush and emit only its net change. Subclasses override what they need.
+/// The pipeline advances in steps, called *epochs*. In each epoch, the ``Worker`` (a thread that computes views) passes
+/// batches of changed rows to ``process(_:port:emit:)``. Each row has a *weight*: +1 inserts it, and −1 retracts it.
+/// When all inputs have reached the *barrier*, which ends their rows for the epoch, the worker calls ``flush(_:)``. An
+/// operator may emit rows as they come, or wait for the flush and emit only its net change. Subclasses override what
+/// they need.
 ///
 /// After any barrier, the sum of all that an operator has emitted depends only on the sum of all that it has taken.
 package class Operator {
@@ -38,8 +40,8 @@ package class Operator {
     /// epochs.
     var lookup: TableLookup?
 
-    /// Set if the operator has moved to a view over other versions of its tables. It maps each table that the
-    /// operator's expiries name to its present version.
+    /// Set if a new version of a view has taken over this operator, and reads newer versions of its tables. The
+    /// operator's expiry rules still name the old tables, so this maps each of them to its present version.
     final var presentTables: [RelationID: RelationID]?
 
     /// Takes a batch on input `port`. `emit` passes batches on at once, in order.

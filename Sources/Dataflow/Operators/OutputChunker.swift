@@ -1,5 +1,8 @@
 /// Cuts an operator's output into batches of bounded size. An operator that copies rows, such as a join, could
 /// otherwise fill the memory with one batch that has many copies of a long value.
+///
+/// It also refuses single results that are too large for memory. The extensions below measure, split, concatenate and
+/// pad batches of rows (``Delta``).
 enum OutputChunker {
     /// The most bytes that a chunk's values of variable size may take. A chunk with a single row may have more.
     static var bytesMax: Int { 2 << 20 }

@@ -1,5 +1,6 @@
-/// The matches that a join has found for a batch. Each pair consists of a row of the batch, a stored row of the other
-/// side, and the stored row's weight.
+/// The matches that a join has found for a batch of incoming rows. They are kept as row numbers, so that values are
+/// copied only when the joined rows are built. Each pair consists of a row of the batch, a stored row of the other
+/// side, and the stored row's *weight*, its number of copies.
 struct Pairs {
     var batch: UnsafeBufferPointer<Int32>
     var stored: UnsafeBufferPointer<Int32>
@@ -13,7 +14,8 @@ struct Pairs {
 
     func gather(column: Int) -> Column { store.gather(column: columns?[column] ?? column, stored) }
 
-    /// - Parameter longest: the batch's ``Delta/longestText``.
+    /// Splits the pairs into chunks whose joined rows have a bounded size. `longest` is the batch's
+    /// ``Delta/longestText``.
     func forEachChunk(with rows: Delta, longest: Int, _ body: (Pairs) -> Void) {
         OutputChunker.forEach(of: batch.count, longest: longest + store.longestText) {
             rows.textBytes(at: Int(batch[$0])) + store.textBytes(of: stored[$0])

@@ -1,5 +1,5 @@
-// Three trivial operators at the edges of a worker's graph: one forwards rows, one emits the rows of a `VALUES` list,
-// and one delivers rows to a view or a sink.
+// Three trivial operators at the edges of the graph with which a *worker* thread computes views: one forwards rows, one
+// emits the rows of a `VALUES` list, and one delivers rows to a view or a sink.
 
 /// Passes rows on unchanged. It serves for sources, scans and unions.
 final class PassOperator: Operator {

@@ -1,5 +1,6 @@
-/// Computes one output column for each expression, and leaves the weights unchanged. If an expression fails on a row,
-/// the row goes to the operator's errors instead.
+/// The operator for a `SELECT` list. It computes one output column for each expression, for inserted and retracted rows
+/// alike. If an expression fails on a row, the row goes to the operator's errors instead. An *update*, which is a
+/// retraction followed by an insertion, is dropped if it changes none of the output columns.
 final class ProjectOperator: Operator {
     private let expressions: [CompiledExpression]
     /// For each expression, whether it is more than a column or a constant.
@@ -8,7 +9,7 @@ final class ProjectOperator: Operator {
     private let chosen: [Int]
     private let plugins: [String]
     private let onlyChooses: Bool
-    /// Whether the two rows of an update may become the same here.
+    /// Whether the old and the new row of an update may become equal here, because some input columns are left out.
     private var mayEmptyUpdates: Bool = false
     private var clock: (() -> Int64)?
     /// The nanoseconds that each expression has taken. nil unless they are measured.

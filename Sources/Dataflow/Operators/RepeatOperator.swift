@@ -1,5 +1,6 @@
-/// Repeats each row as often as one of its columns says, by multiplying the row's weight by that count, and drops that
-/// column. It keeps no state.
+/// Repeats each row as often as one of its columns says, and drops that column. So a plan can compute how many copies
+/// of a row a result must have, and then produce them. No row is really copied: each row has a *weight*, its number of
+/// copies, which is multiplied by the count. The operator keeps no state.
 final class RepeatOperator: Operator {
     private let count: Int
 

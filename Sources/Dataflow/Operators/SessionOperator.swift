@@ -1,8 +1,11 @@
 internal import CXXHash
 
-/// Assigns rows to session windows, which group a key's rows until there is a gap in their times. At the end of an
-/// epoch (the *barrier*), it emits again the rows whose session has changed, because a new row joined two sessions or a
-/// retraction split a session.
+/// Assigns rows to session windows, which group a key's rows until there is a gap in their times, such as a user's
+/// clicks until a pause of 30 minutes. Each row is emitted with its session's start, and if needed its end.
+///
+/// A new row can merge two sessions, and a retracted (deleted) row can split one. So at the *barrier*, the end of each
+/// step (*epoch*) of the pipeline, the operator retracts the rows whose session has changed, and emits them anew.
+/// Sessions that are too old to change are dropped from the state.
 final class SessionOperator: Operator {
     private let spec: OperatorKind.Session
     private let types: [DataType]
@@ -121,6 +124,8 @@ final class SessionOperator: Operator {
         applyChanges(telling: false) { _ in }
     }
 
+    /// Updates the sessions for this epoch's changes. `telling` says whether to emit the rows whose session has
+    /// changed.
     private func applyChanges(telling: Bool, _ emit: (Delta) -> Void) {
         var output = Output()
         let order: [Int32] = groupChanges()

@@ -4,8 +4,9 @@
 /// visible, or is due later. The operator keeps the rows' future insertions and retractions in the order of their
 /// times.
 ///
-/// A *gate* is the same filter with a watermark (how far event time has advanced) as its clock. A gate learns the
-/// epoch's watermark only at the end of the epoch, the *barrier*.
+/// A *gate* is the same filter with a *watermark* (how far the input has advanced in event time) as its clock. For
+/// example, a gate can hold back a window's result until the window is over. The pipeline advances in steps, called
+/// *epochs*, and a gate learns an epoch's watermark only at the end of that epoch, the *barrier*.
 final class TemporalOperator: Operator {
     private let spec: OperatorKind.Temporal
     private let types: [DataType]
@@ -14,7 +15,8 @@ final class TemporalOperator: Operator {
     private let keys = KeyTable(encoder: KeyEncoder(types: [], equality: .sql))
     /// The slot of the only key in `keys`, while the agenda has a change.
     private var slot: Int32?
-    /// The last tick below the epoch's frontier. Before the first tick nothing is visible.
+    /// The present time: the clock's last tick that this epoch has read, or a gate's watermark. Before the first tick,
+    /// nothing is visible.
     private var now = Int64.min
     /// The kind of gate, or nil for a filter by the clock.
     private var gate: OperatorKind.Gate.Kind?

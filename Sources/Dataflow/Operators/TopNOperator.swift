@@ -1,11 +1,10 @@
-/// Keeps the first rows of each partition in some order, as for `ORDER BY … LIMIT`. At the barrier, each changed
+/// Keeps the first rows of each partition in some order, as for `ORDER BY … LIMIT` or the ten best products of each
+/// shop. The pipeline advances in steps, called *epochs*. At the end of each epoch, the *barrier*, each changed
 /// partition emits the difference between its previous first rows and its present first rows.
 ///
-/// The operator stores all rows, because a retraction may bring any row to the top. If the input is append-only, it
-/// stores only the rows that it shows. If it also emits ranks, it stores the rows shown at the last barrier and those
-/// that may be shown at the next.
-///
-/// The *barrier* is the end of an epoch.
+/// The operator stores all rows, because a retraction (deletion) may bring any row to the top. If the input is
+/// append-only, it stores only the rows that it shows. If it also emits ranks, it stores the rows shown at the last
+/// barrier and the rows that may be shown at the next. *Peers* are rows with equal sort keys, which share a rank.
 final class TopNOperator: Operator {
     private typealias Entry = OrderedRows.Entry
 

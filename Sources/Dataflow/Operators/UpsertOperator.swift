@@ -1,6 +1,10 @@
-/// Keeps the latest row for each key, as a table with a primary key does. A row with a positive weight replaces its
-/// key's row, and a row with a negative weight removes it. In each epoch, a key emits at most one retraction and one
-/// insertion.
+/// Holds the rows of a table with a primary key. It turns the table's records, which only say "set this key" or "delete
+/// this key", into the changes that views need: the retraction of the old row and the insertion of the new row. In each
+/// *epoch* (a step of the pipeline), a key emits at most one retraction and one insertion.
+///
+/// A row's *weight* says what to do: a positive weight replaces the key's row, and a negative weight removes it.
+/// Special weights (``UpsertWeight``) stand for partial updates, conditional updates and truncations. Queries read the
+/// stored rows, and a new version of the table with other columns can take them over.
 final class UpsertOperator: Operator {
     let key: [Int]
     /// If set, a row does not replace a row that has a greater value in this column. NULL is the least value.
@@ -200,7 +204,8 @@ final class UpsertOperator: Operator {
         delta.count == 1 && UpsertWeight.swept(by: delta.weight(at: 0)) != nil
     }
 
-    /// Removes the rows that came from the truncation's partition. Rows of other partitions may be newer than it.
+    /// Removes the rows that came from the truncation's partition. Rows of other partitions stay, because they may be
+    /// newer than the truncation.
     private func truncate(by truncation: Delta) {
         guard let partition: Int = truncation.columns.firstIndex(where: { !$0.isNull(0) }) else { return }
         let number: Int32 = insert(one: truncation.columns)

@@ -1,6 +1,8 @@
-// Turns the records of a table with a primary key into the history of its rows, for joins with `FOR SYSTEM_TIME AS OF`.
-// `VersionsOperator` emits each version of a row with the time from which it counts. That time depends on the watermark
-// at each record, so `RecordsOperator` supplies the records with their watermarks.
+// A join with `FOR SYSTEM_TIME AS OF` needs a table's rows as they were at an earlier time, such as the price of a
+// product when an order was placed. This file turns the records of a table with a primary key into that history.
+// `VersionsOperator` emits each version of a row with the time from which it counts. That time depends on the
+// *watermark* at each record, the event time that the table had reached then. So `RecordsOperator` supplies the records
+// with their watermarks.
 
 /// An operator that gets its rows from ``Worker/push(records:source:)``, because the rows of its input lack their
 /// watermarks.
@@ -35,8 +37,9 @@ extension Worker {
 /// time at the earliest. No version counts from before an earlier deletion of its key, so deleted keys stay in the
 /// state.
 ///
-/// For a lookup, each version counts from its append time instead. The rows of a first load, and the rows whose records
-/// the retention has deleted, count from the beginning of time.
+/// A *lookup* is such a join that uses no event time. There, each version counts from its *append time*, when its
+/// record entered the log. The rows of a source's first load, and the rows whose records the retention has deleted,
+/// count from the beginning of time.
 final class VersionsOperator: Operator {
     private struct State {
         /// The last row; −1 for none.

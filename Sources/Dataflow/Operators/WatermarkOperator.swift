@@ -1,5 +1,7 @@
-/// Reports in every epoch how far this worker has read some tables in event time, as one row with a watermark for each
-/// table. Operators that wait for a time combine the reports of all workers with a ``WatermarkTally``.
+/// Some operators must wait until no earlier row can arrive, for example to close a time window. They need a table's
+/// *watermark*, the event time up to which it has been read. But each *worker* thread reads only some of the table's
+/// partitions. So in every *epoch* (a step of the pipeline), this operator reports its worker's progress, as one row
+/// with a watermark for each table. The waiting operators combine the reports of all workers with a ``WatermarkTally``.
 ///
 /// A value is the least watermark of the worker's partitions. It is `Int64.min` while one of them has none, and
 /// `Int64.max` if the worker reads no partition of the table. The rows are messages, not changes of a relation.

@@ -1,5 +1,6 @@
-/// Finds the best entry, such as the minimum, in any range of a ``RowLists`` in logarithmic time. It caches the best
-/// entry of each tree node until that node changes.
+/// Finds the best entry, such as the minimum, in any range of a list in logarithmic time. A sliding `min(x) OVER (…)`,
+/// for example, would otherwise read all rows of each frame. The lists are the B-trees of a ``RowLists``, and this
+/// class caches the best entry of each tree node until that node changes.
 package final class BestEntries {
     package typealias Entry = RowLists.Entry
 

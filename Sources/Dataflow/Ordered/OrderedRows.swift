@@ -1,5 +1,6 @@
 /// Stores the rows of each key in sorted order, for top-N, window functions and all other operators that need an order.
-/// Each row has a weight that is not zero. Within an epoch, a weight may be negative.
+/// Each row has a *weight*, its number of copies, which is not zero. Within an *epoch* (a step of the pipeline), a
+/// weight may be negative, because a row's deletion can arrive before its insertion.
 ///
 /// A key is identified by its *slot*, the small integer that a ``KeyTable`` gives it. See
 /// docs/decisions/0095-ordered-state.md.

@@ -2,7 +2,8 @@
 /// identified by its *slot*, a small integer. Any position is read, inserted or removed in logarithmic time.
 ///
 /// A list is a B-tree whose nodes count their entries, and a short list is one small leaf. All nodes lie in two blocks
-/// of ``StateMemory``. So a key costs no allocation, and may be larger than memory.
+/// of ``StateMemory``, which can be backed by files. So a key costs no allocation, and its list may be larger than
+/// memory.
 package final class RowLists {
     package struct Entry: BitwiseCopyable {
         /// The row's sort key as a number, for a quick comparison. A later entry never has a lower place. See

@@ -1,5 +1,6 @@
-/// Groups an epoch's rows by key, and sorts each key's rows by time and then by the order for ties. A
-/// ``KeyedProcessor`` must see its rows in this order, however they have arrived.
+/// A ``KeyedProcessor``, a user's stream function with a state for each key, must see each key's rows in the order of
+/// their times, however they have arrived. This type prepares the rows that are due for ``ProcessOperator``: it groups
+/// them by key, and sorts each key's rows by time and then by the order for ties.
 struct KeyedRows {
     struct Item {
         var time: Int64
@@ -22,7 +23,7 @@ struct KeyedRows {
     var groups: [Group] = []
 
     /// - Parameters:
-    ///   - places: −1 for each slot, before and after.
+    ///   - places: scratch space with an element for each key slot. All elements are −1 before and after the call.
     ///   - until: keys with timers up to this time get a group, even without rows.
     init(
         _ parts: [Delta], _ spec: OperatorKind.Process, types: [DataType], _ states: KeyStates,

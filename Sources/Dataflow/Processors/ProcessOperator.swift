@@ -1,7 +1,10 @@
 /// Runs a ``KeyedProcessor``, a user's stateful function or a `MATCH_RECOGNIZE`, on the rows of each key in the order
-/// of their event times. Rows wait until the watermark says that no earlier row can arrive. At the end of the epoch
-/// (the *barrier*), each key then processes its rows and timers up to that time. So the output depends only on the
-/// watermark, and not on where epochs or batches are cut.
+/// of their event times. Rows may arrive out of order, so they wait for the *watermark*, the event time before which no
+/// more rows can arrive. At the end of each step (*epoch*) of the pipeline, the *barrier*, each key processes its rows
+/// and timers up to that time. So the output depends only on the watermark, and not on where epochs or batches are cut.
+///
+/// The operator also stores the keys' states, in memory or on disk, reports the rows that fail, and can withhold a
+/// key's output after a failure.
 final class ProcessOperator: Operator {
     private let spec: OperatorKind.Process
     private let types: [DataType]
@@ -202,7 +205,7 @@ final class ProcessOperator: Operator {
             }
             answer = try processor.run(call)
         } catch {
-            // A key's fate must not depend on the keys that share its call.
+            // The call is repeated key by key, so that one key's failure does not fail the other keys of the call.
             guard open.count == 1 else {
                 for place in open { self.call([place], &rows, until: until, isEndless: isEndless, emit) }
                 return

@@ -1,6 +1,8 @@
-/// Remembers the keys for which a row has failed in a ``ProcessOperator``, each with the time of its first failure.
+/// A ``ProcessOperator`` runs a user's stateful function, or a `MATCH_RECOGNIZE`, over the rows of each key in time
+/// order. This class remembers the keys for which a row has failed, each with the time of its first failure.
 ///
-/// The state of such a key is unknown from that time on, so the operator holds back all later output of the key.
+/// The state of such a key lacks the failed row from that time on, so its later results could be wrong. The operator
+/// uses this class to withhold them.
 final class StoppedKeys {
     private let keys: KeyTable
     private var times: StateArray<Int64> = StateArray()

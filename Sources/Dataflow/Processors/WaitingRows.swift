@@ -1,5 +1,6 @@
-/// Buffers the input of a ``ProcessOperator`` until the watermark has passed the rows' times, so that no earlier row
-/// can still arrive. Each row has weight 1 and a time.
+/// A reordering buffer for ``ProcessOperator``, which must process rows in the order of their event times although they
+/// may arrive out of order. Rows wait here until the *watermark* has passed their times, which means that no earlier
+/// row can still arrive. Each row is a single insertion, and has a time.
 ///
 /// Most batches become due as a whole, or in a few steps, so large batches are kept as they are. Other rows are stored
 /// one by one, in the order of their times.

@@ -12,10 +12,10 @@ struct StepRows {
 
 /// One run of a ``QueryProgram`` with its arguments. It does no I/O, and never waits.
 ///
-/// If a read cannot be done at once, the run stops and names it. The caller fetches the rows, and the run begins again
-/// with all that has been read so far. It asks for the same reads in the same order each time, because it is a pure
-/// function of its arguments and their findings.
-// SAFETY: one task has it, and uses it on one thread at a time.
+/// If a read cannot be done at once, the run stops and returns a description of that read. The caller fetches the rows,
+/// and the run begins again with all rows that have been read so far, its *findings*. It asks for the same reads in the
+/// same order each time, because it is a pure function of its arguments and its findings.
+// SAFETY: one task owns a run, and uses it on one thread at a time.
 package final class ProgramRun: @unchecked Sendable {
     package enum RunProgress {
         case answered(QueryResult)

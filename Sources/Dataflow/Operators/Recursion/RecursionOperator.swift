@@ -1,5 +1,7 @@
-/// The operator for `WITH RECURSIVE`. It runs the recursive step on a private ``Worker``, with one epoch for each
-/// round, and feeds the step's output back in until nothing changes.
+/// The operator for `WITH RECURSIVE`. The recursive part of the query, the *step*, is a graph of operators of its own,
+/// which runs on a private ``Worker``. In each round, the step's output is fed back in, until nothing changes. A round
+/// is one *epoch*, a unit of work, of that worker. A recursion that does not end, or makes too many rows, is stopped
+/// with an error.
 final class RecursionOperator: Operator {
     private let spec: OperatorKind.Recursion
     private let step = Worker(index: 0, workerCount: 1)
@@ -10,8 +12,8 @@ final class RecursionOperator: Operator {
     /// The most copies of one row. With more, the product of two weights could overflow.
     private static let weightMax: Int64 = 1 << 31
 
-    /// If one epoch takes more rounds, the view must soon continue in the background, so that it does not delay other
-    /// views.
+    /// If one epoch of the outer pipeline takes more rounds than this, the view must soon continue in the background,
+    /// so that it does not delay other views.
     private static let roundsBudget: Int = 10_000
 
     private final class Callback: RowOutput {

@@ -71,7 +71,7 @@ struct Frame {
     var isOpenBefore: Bool { start.distance == -Self.unbounded }
     var isOpenAfter: Bool { end.distance == Self.unbounded }
 
-    /// Whether a row that comes or goes moves no other row into a frame or out of one.
+    /// Whether the frame is *steady*: inserting or removing a row moves no other row into a frame or out of one.
     var isSteady: Bool {
         guard !excludes, spec.unit != .groups, spec.zone == nil else { return false }
         guard spec.unit == .rows else { return start.offset?.hasMonths != true && end.offset?.hasMonths != true }

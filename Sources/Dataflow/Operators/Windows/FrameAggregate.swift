@@ -173,7 +173,8 @@ final class FrameAggregate: WindowCall {
 
     private func release() { if let own: Accumulator = current.take() { doneSlots.append(own.slot) } }
 
-    /// Positions move when rows come and go. So an ordered aggregate begins anew.
+    /// Adjusts the current accumulator to changes of the partition. An ordered aggregate begins anew instead, because
+    /// it sorts by positions, which move when rows come and go.
     override func follow(_ changes: [Change]) {
         guard let own: Accumulator = current, !aggregate.function.isOrdered else { return release() }
         var start: Int = own.rows.lowerBound

@@ -1,5 +1,7 @@
-/// Computes `min`, `max`, `bool_and` and `bool_or` over the frame of each row. The result is the argument of the
-/// frame's best row.
+/// Computes the window functions `min`, `max`, `bool_and` and `bool_or`, as in `max(x) OVER (ROWS 100 PRECEDING)`. A
+/// row's result is the value of the best row in its *frame*, the range of rows that the `OVER` clause selects.
+/// ``BestEntries`` finds that row without reading the whole frame. When a row changes, this class also narrows down
+/// which results must be computed again.
 final class FrameExtreme: ValueCall {
     private let frame: Frame
     private let input: FrameInput

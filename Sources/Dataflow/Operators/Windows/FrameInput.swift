@@ -1,5 +1,6 @@
-/// Reads the values that a windowed aggregate uses from a row. It also recognizes changes that cannot alter the results
-/// of other rows, so that those results need not be computed again.
+/// Reads the arguments and the FILTER of an aggregate with `OVER (…)` from stored rows, for ``FrameAggregate`` and
+/// ``FrameExtreme``. It also recognizes changes that cannot alter the results of other rows, such as a new row with a
+/// NULL argument, or an update of an unrelated column. These results then need not be computed again.
 struct FrameInput {
     private let store: RowStore
     private let arguments: [Int]
@@ -9,7 +10,8 @@ struct FrameInput {
     private let function: AggregateCall.Function
     private let picksRow: Bool
 
-    /// In a smaller partition, it costs less to compute all that a change may reach.
+    /// In a partition with fewer rows, it is cheaper to compute all results that a change may affect than to narrow
+    /// them down.
     private static var rowsMin: Int { 32 }
 
     init(_ call: AggregateCall, _ store: RowStore) {

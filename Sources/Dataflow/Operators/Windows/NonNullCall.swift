@@ -51,7 +51,8 @@ final class NonNullCall: ValueCall {
         }
     }
 
-    /// The value at which a search ends here may be removed too. But that is a separate change, which reaches further.
+    /// A changed value affects the rows between it and the nth value on either side. The value at which such a search
+    /// ends may be removed too. But that is a separate change, whose own range reaches further.
     override func reach(of changes: [Change], _ ranges: inout [Range<Int>]) {
         for change in changes {
             let all: Range<Int> = hasFrame ? frame.reach(of: change, in: partition) : 0..<partition.count

@@ -1,8 +1,10 @@
 /// The operator for window functions (`OVER`). It keeps the rows of each partition in order, and collects changes until
-/// the end of the epoch (the *barrier*). It then computes results only for the rows that these changes can affect; see
-/// ``WindowResults``.
+/// the *barrier*, the end of the pipeline's present step (*epoch*). It then computes results only for the rows that
+/// these changes can affect; see ``WindowResults``. It also drops rows that are too old to affect any result that can
+/// still change.
 final class OverOperator: Operator {
-    /// A row that has come or gone. Its entry's value is the weight.
+    /// A row that was inserted or retracted in this epoch. `entry.value` is the number of copies, and is negative for a
+    /// retraction.
     private struct Arrival {
         var entry: RowLists.Entry
         /// The index of the previous arrival with the same key, or −1.
@@ -68,6 +70,8 @@ final class OverOperator: Operator {
         applyArrivals(telling: false) { _ in }
     }
 
+    /// Applies the epoch's arrivals to their partitions. `telling` says whether to compute and emit the changed
+    /// results.
     private func applyArrivals(telling: Bool, _ emit: (Delta) -> Void) {
         var tells: Bool = telling
         results.hasLongRows = rows.store.hasLongRows
@@ -184,15 +188,16 @@ final class OverOperator: Operator {
         rows.freeRows()
     }
 
-    /// Counts the partition's expired rows by a column of its key. Either all rows have expired, or none.
+    /// Counts the partition's expired rows by a time column that is part of the `PARTITION BY` key. So either all rows
+    /// have expired, or none.
     private func expiredCount(by column: Int, through limit: Int64) -> Int {
         let time: Int64 = rows.store.timestamp(column: column, row: partition.rows.row(at: 0))
         if time > limit { pace.keep(time) }
         return time > limit ? 0 : partition.count
     }
 
-    /// How many of the partition's first rows no change can need. Only rows with a time after `limit` can still change.
-    /// That time is the first sort key, so it is an entry's place.
+    /// Counts the rows at the partition's start that no future change can need. Only rows with a time after `limit` can
+    /// still be inserted or retracted. The time is the first sort key, so each entry has it as its `place`.
     private func expiredCount(through limit: Int64, _ reach: OperatorKind.Over.Reach) -> Int {
         func time(at position: Int) -> Int64 { partition.rows.entry(at: position).place }
         func first(after time: Int64, less length: Int64) -> Int {
@@ -200,7 +205,7 @@ final class OverOperator: Operator {
         }
         let open: Int = first(after: limit, less: 0)
         if open < partition.count { pace.keep(time(at: open)) }
-        // From here on, results can change. So the rows that their frames have must stay.
+        // The results of the rows from position `changing` on can still change. So all rows in their frames must stay.
         let changing: Int = max(min(open - reach.rowsAfter, first(after: limit, less: reach.timeAfter)), 0)
         var count: Int = min(changing - reach.rowsBefore, first(after: limit, less: reach.timeBefore))
         if changing < open { count = min(count, first(after: time(at: changing), less: reach.timeBefore + 1)) }
@@ -215,7 +220,7 @@ final class OverOperator: Operator {
     /// Updates the calls and the groups after the first `count` rows of a key were removed.
     private func forgetFirst(_ count: Int, of slot: Int32) {
         for call in results.calls { call.dropFirst(count, key: slot) }
-        // Partitions with groups go only as a whole.
+        // A partition that tracks its groups of equally sorted rows is only ever removed as a whole, so all groups go.
         if partition.countsGroups { partition.groupLists.remove(0..<partition.groupLists.count(of: slot), in: slot) }
         removeIfEmpty(slot)
     }
@@ -248,7 +253,7 @@ final class OverOperator: Operator {
 }
 
 extension RowOrder {
-    /// Whether two values, or NULLs, print the same.
+    /// Whether two values, or NULLs, print the same. ``WindowResults`` uses this to skip results that have not changed.
     static func isIdentical(_ a: Column, _ i: Int, _ b: Column, _ j: Int) -> Bool {
         if a.isNull(i) || b.isNull(j) { return a.isNull(i) && b.isNull(j) }
         return compareValues(a, i, b, j) == 0 && compareEncodings(a, i, b, j) == 0

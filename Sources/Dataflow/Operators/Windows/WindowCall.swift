@@ -1,6 +1,9 @@
-/// The base class for one call of a window function. The operator first asks for the results of rows in many
-/// partitions, and then collects all these results at once. A call remembers rows by their numbers, so a partition may
-/// change in between. Subclasses override what they need.
+/// The base class for one call of a window function, such as `rank() OVER (…)`. When rows of a partition change, a call
+/// says which rows' results may differ, and computes these results.
+///
+/// To work on whole columns, the operator first asks for the results of rows in many partitions, and then collects all
+/// these results at once. A call remembers rows by their numbers in the store, so a partition may change in between.
+/// Subclasses override what they need.
 ///
 /// ``OverOperator`` has one such object for each call. This file also has the subclasses for ranks and for values of
 /// other rows.
@@ -50,7 +53,7 @@ class WindowCall {
     /// Called just before these changes are applied to the partition.
     func follow(_ changes: [Change]) {}
 
-    /// Nothing more is asked of this key until ``results(for:_:)``.
+    /// Called when no more results of this key will be requested before ``results(for:_:)``.
     func end(key: Int32) {}
 
     /// Called when the rows of a key change without ``follow(_:)``. Anything that is cached for the key must be

@@ -1,5 +1,6 @@
-/// Finds out how changes to a partition alter the results of window functions. It computes the affected rows before and
-/// after the changes, and emits the difference.
+/// When a row is inserted into a window partition or deleted from it, the results of other rows change too, such as the
+/// ranks of all later rows. This class finds these changes for ``OverOperator``. It computes the results of the
+/// affected rows before and after the changes, and emits a retraction and an insertion for each result that differs.
 final class WindowResults {
     let calls: [WindowCall]
     private let partition: WindowPartition

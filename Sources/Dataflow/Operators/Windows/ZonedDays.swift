@@ -36,8 +36,9 @@ final class ZonedDays {
         return Shift(toEdge: isDescending ? time - edge : edge - time, toLocalTime: local - time)
     }
 
-    /// The place of a row's edge. When the clocks change, a day before a later time may be an earlier time. As in
-    /// PostgreSQL, the edge never moves back: the last row before the change holds it.
+    /// Returns the place of the edge of a row's frame. When the clocks change, a day before a later time may be an
+    /// earlier time. As in PostgreSQL, the edge never moves back: it stays at the edge of the last row before the
+    /// change.
     func edge(of position: Int, in partition: WindowPartition) -> Int64 {
         var place: Int64 = partition.rows.entry(at: position).place
         var own: Shift = shift(at: place)
@@ -55,7 +56,8 @@ final class ZonedDays {
         return furthest
     }
 
-    /// The last place whose edge a row at `place` may hold. nil if the clocks do not change there.
+    /// Returns the last place whose edge may be kept from moving back by a row at `place`. nil if the clocks do not
+    /// change there.
     func lastHeld(by place: Int64) -> Int64? {
         guard Self.places.contains(place) else { return nil }
         let last: Int64 = place + 2 * spread

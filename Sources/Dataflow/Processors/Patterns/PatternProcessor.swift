@@ -1,10 +1,12 @@
 internal import CXXHash
 
-/// Implements `MATCH_RECOGNIZE`. The state of a key consists of its rows, from the first row at which a match may still
-/// begin.
+/// Implements SQL's `MATCH_RECOGNIZE`, which finds sequences of rows that fit a regular expression, such as three
+/// failed log-ins followed by a success. ``ProcessOperator`` calls this class with the saved states and the new rows of
+/// many keys, and gets back the matches and the new states. The state of a key consists of its rows, from the first row
+/// at which a match may still begin.
 ///
 /// The searches of all keys of a call go side by side, so that each condition is computed over whole columns.
-// SAFETY: its operator makes it, and only that one's thread uses it.
+// SAFETY: a `ProcessOperator` creates the processor, and only that operator's thread uses it.
 final class PatternProcessor: KeyedProcessor, @unchecked Sendable {
     let signature = PluginSignature(
         kind: .processor, name: "MATCH_RECOGNIZE", version: 1, arguments: [], results: [], plugin: "", help: "")

@@ -1,5 +1,6 @@
-/// Computes the values that the expressions of `MATCH_RECOGNIZE` read from matches. It first notes which rows each
-/// match refers to, and then produces the values for all matches at once, as columns.
+/// Computes the values that the conditions and measures of SQL's `MATCH_RECOGNIZE` read from a match, such as
+/// `FIRST(a.price)` or `sum(b.amount)`. Computing them match by match would be slow. So this class first notes which
+/// rows each match refers to, and then produces the values for all matches at once, as columns.
 final class PatternValues {
     private final class Part {
         /// The row to read, or nil unless the part reads a single row.
@@ -68,7 +69,8 @@ final class PatternValues {
         )
     }
 
-    /// Notes each row as the last of a match. Returns false, and does nothing, if more of the match is read.
+    /// Notes each row as if it were the last row of a match. Returns false, and does nothing, if the expressions read
+    /// more of a match than the position of its last row.
     func noteAll(_ rows: PatternRows) -> Bool {
         let places: [RowPattern.Position] = parts.compactMap(\.place).filter {
             $0.variable == nil && !$0.isFirst && $0.offset == 0
