@@ -1,5 +1,7 @@
-/// The functions that plans call to check and to order the values of enum types. Their operands are a text or an array
-/// of texts, the type's labels, and the type's name.
+/// The SQL functions behind enum types (`CREATE TYPE mood AS ENUM …`). An enum value is stored as its label, in plain
+/// text. So the planner adds calls of these functions to check that a text is one of the labels, and to compare values
+/// in the labels' declared order instead of alphabetically. Their operands are a text or an array of texts, the type's
+/// labels, and the type's name.
 package enum EnumFunctions {
     /// The name of the function that returns the value itself, or fails if the value is not a label.
     package static let cast: String = "cast_enum"

@@ -1,4 +1,6 @@
-/// Functions that turn values of any type into text: concat, concat_ws, format, quote_… and num_nulls.
+/// The SQL functions that turn values of any type into text, as in PostgreSQL: `concat`, `concat_ws`, `format`,
+/// `quote_ident`, `quote_literal` and `quote_nullable`. `num_nulls` and `num_nonnulls`, which also take any values, are
+/// here too.
 enum FormatFunctions {
     typealias Bytes = TextKernels.Bytes
 

@@ -1,8 +1,8 @@
 internal import Synchronization
 
 /// Registers functions for one run of a query. System functions such as `current_user` answer from the query's session,
-/// but a plan can name a function only by a key. So the lease adds each function to the registry under a unique key,
-/// and removes it when the lease is released.
+/// but a compiled query can name a function only by a key into the global ``FunctionRegistry``. So the lease makes each
+/// such function available there under a unique key, and removes it when the lease is deallocated.
 package final class FunctionLease: Sendable {
     private static let lent: Mutex<(functions: [String: ScalarFunction], count: Int)> = Mutex(([:], 0))
     private let keys: Mutex<[String]> = Mutex([])

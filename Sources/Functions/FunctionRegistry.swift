@@ -1,5 +1,6 @@
-/// Lists all scalar functions, operators and casts. The binder looks them up by name to choose a signature, and stores
-/// that signature's key in the plan. Workers then look the function up by that key.
+/// The table of all scalar SQL functions, operators and casts. The SQL compiler looks them up by name to choose an
+/// overload, and stores only that overload's key, a text of the form `name(type,type)`, in the query's plan. The
+/// threads that execute the plan then look the implementation up by that key.
 package enum FunctionRegistry {
     /// Every function, in the order of the tables below.
     package static let all: [ScalarFunction] =

@@ -1,7 +1,9 @@
-/// One entry of the registry for many signatures: a function with polymorphic types (`anyarray`) or with any number of
-/// arguments.
+/// A SQL function with too many signatures to list, such as `array_append`, which works for every element type, or
+/// `concat`, which takes any number of arguments. ``FunctionRegistry`` holds one template for such a function. Given
+/// the argument types of a call, the template checks that they fit, and creates the concrete ``ScalarFunction``.
 ///
-/// A graph names one of its signatures by key, as for any other function. ``make`` then creates the function.
+/// A stored query plan names that concrete function by a key that contains the types, as it names any other function.
+/// ``make`` then creates the function again.
 package struct FunctionTemplate: Sendable {
     package enum Parameter: Sendable, Hashable {
         case type(DataType)

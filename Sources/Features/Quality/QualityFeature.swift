@@ -3,8 +3,10 @@ package import Dataflow
 package import SQL
 package import Session
 
-/// Registers the jobs that evaluate alerts, and the statements that answer "why is it slow?" and "what stops if this
-/// stops?".
+/// Plugs the tools for watching a pipeline's health into the SQL sessions. It registers the statements `EXPLAIN WHY`
+/// (why does a view lag?) and `EXPLAIN STOP` (what would an outage do?), and one background job for each alert, which
+/// runs the alert's query at intervals. It also hooks into changes of the catalog, so that dropping an alert or its
+/// sink does not leave the alert firing for ever in an outside system.
 package struct QualityFeature: Feature {
     package let statements: [any CustomStatement.Type] = [ExplainWhy.self, ExplainStop.self]
 

@@ -5,9 +5,11 @@ internal import Log
 package import SQL
 package import Session
 
-// Lets an ad hoc query use a recorded function, which is a call of a model or service whose answers are kept in the
-// log. A query that lacks an answer makes the call itself, and then runs again. This is meant for trying a function,
-// one argument at a time.
+// A recorded function calls a model or a service, and keeps each answer in the log. For views, a background job makes
+// the calls. But a user may also try the function in an ad hoc `SELECT`, with arguments (a "question") that have no
+// answer yet. That query fails with an error that names the question. The session passes the error to this file, which
+// makes the call, and the session then runs the query again. The answer is stored in the log only if the function has
+// the option `record_queries`.
 
 extension CallFeature: FunctionCallingFeature {
     package func ask(
@@ -43,8 +45,8 @@ extension CallFeature: FunctionCallingFeature {
     }
 
     /// Makes the call under a lock, and records the answer. The whole cluster has `concurrency` locks, or one if there
-    /// is a rate limit, and equal questions need the same lock. A question that a view already asks is left to the
-    /// driver.
+    /// is a rate limit, and equal questions need the same lock. If a view already waits for the same answer, this
+    /// method waits for the background job to get it, instead of calling twice.
     private func answer(
         _ question: Question, _ message: String, _ own: Recording, _ catalog: Catalog, _ session: isolated SQLSession
     ) async throws {

@@ -3,8 +3,10 @@ internal import Dataflow
 package import SQL
 package import Session
 
-/// Registers the statements and jobs of recorded functions. The answers of such a function are stored as records of the
-/// log, so computing a view again gives the same rows without new calls.
+/// Plugs recorded functions into the SQL sessions. A recorded function lets a view call a model or a service. Its
+/// answers are stored in the log, so computing the view again gives the same rows without new calls. This type
+/// registers the statement `WAIT FOR ANSWERS`, and for each such function a background job that makes the missing
+/// calls.
 package struct CallFeature: Feature {
     package let statements: [any CustomStatement.Type] = [WaitForAnswers.self]
 

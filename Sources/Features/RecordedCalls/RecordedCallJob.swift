@@ -5,10 +5,13 @@ internal import Log
 internal import SQL
 internal import Session
 
-/// The job that makes the calls of one version of a recorded function. It runs on the driver, finds the rows that wait
-/// for an answer, calls the function, and appends the answers to the log.
+/// The background job that makes the calls of one version of a recorded function. Such a function lets a view call a
+/// model or a service. The view never calls by itself: a row whose arguments (a "question") have no answer in the log
+/// waits. This job, which runs on one node of the cluster, finds the waiting rows, makes the calls, and appends the
+/// answers to the log. It also batches and retries calls, obeys the rate limit and the daily budget, pauses while the
+/// service is down, and renews answers that are older than `max_age`.
 ///
-/// The answers are all that it stores. So after a crash, only the calls that were under way are made again.
+/// The answers are all that the job stores. So after a crash, only the calls that were under way are made again.
 package actor RecordedCallJob {
     /// A question that is not known to be answered.
     private struct Open {
@@ -19,7 +22,7 @@ package actor RecordedCallJob {
         var seen: Int64
         var failures: Int = 0
         var outages: Int = 0
-        /// Half of its last batch, if that has failed as a whole.
+        /// The largest batch that may hold this question: half of its last batch, if that batch failed as a whole.
         var batchMax: Int = .max
         /// Whether the question already has an answer, which is too old.
         var isRenewal: Bool = false
@@ -28,7 +31,7 @@ package actor RecordedCallJob {
     }
 
     private let sessions: Sessions
-    /// The version that serves, and all that share its answers.
+    /// The function's active version. `versions` has every version that shares its answers.
     private var recording: Recording
     private var versions: [RelationID: (recording: Recording, options: [String: String])] = [:]
     private var status: Measures.Calls
@@ -135,7 +138,7 @@ package actor RecordedCallJob {
                     continue
                 }
                 parsed.merge(found) { $1 }
-                // No call is made in a loop, whatever keeps a row waiting.
+                // A question that has its answer is not asked again, even if a row still waits for it.
                 for question in before.intersection(found.values)
                 where try await recording.hasAnswer(to: question, sessions) {
                     answered.insert(question)
@@ -173,7 +176,8 @@ package actor RecordedCallJob {
         queue = ranks.keys.sorted(by: >).flatMap { ranks[$0] ?? [] }
     }
 
-    /// Why the owner of a view or a sink may not read its rows. Calls would carry their values out.
+    /// Returns why the owner of a view or a sink may not read its rows, or nil if the owner may. Calls would send the
+    /// rows' values to an outside service.
     private func lackOfRights(of caller: Relation) async -> String? {
         guard services.lastPolicy?.hasUsers == true else { return nil }
         // Another node may have revoked a right before the rows were written.
@@ -213,7 +217,8 @@ package actor RecordedCallJob {
         return (found, rows.count < most && size[0] <= read ? found.count : size[0])
     }
 
-    /// Asks anew what is too old. The old answer serves meanwhile. Old answers that nobody uses are deleted.
+    /// Periodically repeats the calls whose answers are older than `max_age`. The old answer serves meanwhile. Old
+    /// answers that nobody uses are deleted.
     private func renew() async {
         while !Task.isCancelled {
             let began: ContinuousClock.Instant = .now

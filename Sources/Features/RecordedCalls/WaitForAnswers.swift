@@ -4,8 +4,10 @@ internal import Log
 internal import SQL
 internal import Session
 
-/// The statement `WAIT FOR ANSWERS OF view`. It returns once the rows that wait for a recorded function now have their
-/// answers. Later queries of the session see those answers.
+/// The statement `WAIT FOR ANSWERS OF view`. A view may use a recorded function, which calls a model or a service in
+/// the background, so a new row gets its result only when the answer has arrived. A client that has just written rows
+/// runs this statement before it reads the view. The statement returns once all rows that are waiting now have their
+/// answers, and later queries of the session see those answers.
 struct WaitForAnswers: CustomStatement {
     static let form: String = "WAIT FOR ANSWERS OF view"
     private let name: NameSyntax

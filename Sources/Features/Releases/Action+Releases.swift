@@ -3,8 +3,10 @@ internal import Dataflow
 internal import SQL
 package import Session
 
-// Lets a statement such as `REPLAY` or `REPLAN`, or an amendment, rebuild relations by running a release. A release
-// builds new versions beside the running ones, and then switches to them.
+// Statements such as `REPLAY` and `REPLAN`, and corrections of a table's records, need views computed again while
+// queries go on. They use the same mechanism as a deployed change of the SQL: a "release", which builds new versions of
+// the views beside the running ones, and then switches to them. This file lets such a statement run a release and wait
+// for its end.
 
 extension Action.Context {
     package var releaser: Releaser { Releaser(backend) }

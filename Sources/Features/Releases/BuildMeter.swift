@@ -4,8 +4,12 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-/// Estimates the time and memory that building new versions will take, by running them over a sample of the records.
-/// Where those records have been deleted, it estimates from the running versions instead.
+/// Estimates the time and memory that a release will need, for the forecast that a user sees before deploying. A
+/// release is a change of the pipeline's SQL, for which new versions of the views are built from the log, beside the
+/// running ones.
+///
+/// The meter runs the new versions over a sample of the records (a "trial"), and scales the cost up with
+/// ``BuildProjection``. Where those records have been deleted, it estimates from the running versions instead.
 struct BuildMeter {
     private let plan: ReleasePlan
     private let catalog: Catalog
@@ -116,7 +120,7 @@ struct BuildMeter {
             new.hasShards ? projected(version, replaced) ?? asBefore(version, replaced, records: line.records) : (0, 0)
         // Nothing is computed for a view that takes all state of the former one.
         if new.inheritsAllState { own.seconds = 0 }
-        // If no view changes, each shares its operators with its former version.
+        // If no view changes, each new version shares its operators with its former version, and needs no memory.
         if new.canBorrow, plan.versions.map(\.new.relation).allSatisfy({ !$0.isQueryable || $0.canBorrow }) {
             own.bytes = 0
         }

@@ -3,7 +3,10 @@ internal import Dataflow
 internal import Glibc
 internal import Session
 
-/// Projects what operators will cost for all records from what they have cost in a trial with some of the records.
+/// Scales the cost of a trial run up to the full data. Before deploying changed views, a user wants to know how much
+/// time and memory building them will take. ``BuildMeter`` runs the views' operators over a sample of the records, and
+/// this type projects each operator's cost for all records. Time grows with an operator's input, but memory may level
+/// off, as when a `GROUP BY` has already seen most of its keys.
 struct BuildProjection {
     /// The cost of one operator or of several. The time is that of a single thread.
     struct Cost {
@@ -54,9 +57,9 @@ struct BuildProjection {
 
     /// Returns the factor by which an operator's state grows when it gets `scale` times the trial's records.
     ///
-    /// The second half of the trial has added a share of what the first half had. Each further half is taken to add
-    /// that share of the one before. That is exact for keys that are all new, and for those that come by chance from a
-    /// fixed set.
+    /// The trial's second half has added some fraction of the entries that its first half added. Each further stretch
+    /// of that length is assumed to add the same fraction of what the stretch before it added. That is exact if all
+    /// keys are new, and if keys are drawn at random from a fixed set.
     private static func growth(of tried: BuildTrial.Figures, times scale: Double) -> Double {
         guard tried.entries > tried.entriesBefore else { return 1 }
         let share: Double = Double(tried.entries - tried.entriesBefore) / Double(tried.entriesBefore)

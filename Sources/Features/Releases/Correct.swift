@@ -4,8 +4,10 @@ internal import Log
 internal import SQL
 internal import Session
 
-/// The statement `CORRECT`, with which an owner decides about a view or a sink that ``UpgradeCorrections`` cannot
-/// compute again by itself. The owner either keeps the present rows, or accepts that computing them again loses some.
+/// The statement `CORRECT`. When a new version of Dataprism fixes a bug that gave wrong results, ``UpgradeCorrections``
+/// computes the affected views and sinks again after the upgrade. It cannot always do so by itself, for example if old
+/// records have been deleted and rows would be lost. The relation's owner then decides with this statement: `KEEP ROWS`
+/// leaves the present rows as they are, and `ACCEPT LOSS` computes them again despite the loss.
 struct Correct: CustomStatement {
     static let form: String = "CORRECT name [ACCEPT LOSS | KEEP ROWS]"
 

@@ -2,8 +2,10 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-// Checks expectations for a release's gate, which is the set of rules that can block the release. An expectation says
-// which rows are good, and a rule of the gate limits how many violations the new versions may have.
+// A user can have a release (a deployed change of the pipeline's SQL) blocked if it would produce bad data, by writing
+// a rule such as `GATE ALL MET`. Such a rule refers to expectations, which are stored conditions that good rows must
+// meet. For `ReleaseComparison`, this file counts the rows that would violate each expectation once the release is in
+// effect, and compares the count with the rule's limit.
 
 extension Release.Rule {
     /// Counts the violations in the versions that would serve after the switch. Returns a finding for each expectation.

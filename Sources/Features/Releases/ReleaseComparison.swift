@@ -4,8 +4,13 @@ internal import Log
 internal import SQL
 internal import Session
 
-/// Compares the rows of the old and the new versions of a release, for `DIFF RELEASE` and the rules of its gate. The
-/// queries run with the client's rights, and in one transaction, so that all of them read the same epoch.
+/// Shows what a change of SQL does to the data before the change goes live. A release (a deployed change of the
+/// pipeline's SQL) builds new versions of relations beside the old ones. This type compares the rows of both with
+/// generated SQL queries, for `DIFF RELEASE`. It also judges the user's `GATE` rules, such as `GATE revenue UNCHANGED`,
+/// which block the release if too many rows differ.
+///
+/// The queries run with the client's rights, and in one transaction, so that all of them see the same state of the
+/// data.
 struct ReleaseComparison {
     private let release: Release
     private let catalog: Catalog

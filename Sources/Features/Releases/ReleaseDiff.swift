@@ -3,8 +3,10 @@ package import Log
 package import SQL
 internal import Session
 
-/// The result of `DIFF RELEASE`: how the rows of a release's old and new versions differ at one epoch, and whether the
-/// release's rules hold. Values are given as their texts.
+/// The result of `DIFF RELEASE`, with which a user sees how a change of the pipeline's SQL (a "release") alters the
+/// data before switching to it. For each relation it has the counts and samples of rows that differ between the old and
+/// the new version, and it says whether the user's `GATE` rules, which can block the release, hold. Values are given as
+/// their texts. ``DifferenceTally``, below, collects these figures from the differing rows.
 package struct ReleaseDiff: Sendable, Codable {
     package struct Relation: Sendable, Codable {
         package var name: String

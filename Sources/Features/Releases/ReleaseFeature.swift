@@ -3,8 +3,11 @@ package import Dataflow
 package import SQL
 package import Session
 
-/// Registers the statements and jobs of releases. A release builds new versions of relations beside the running ones,
-/// compares the two, switches to the new ones, and can roll back. ``Releaser`` carries out the steps.
+/// Plugs releases into the SQL sessions. A release is a change of the pipeline's SQL that is deployed without downtime:
+/// new versions of relations are built beside the running ones, compared, switched to, and can be rolled back.
+///
+/// This type registers the statements and background jobs of releases. It is also the hook through which sessions hand
+/// ordinary changes, such as `ALTER TABLE` or a transaction's `COMMIT`, to ``Releaser``, which does the work.
 package struct ReleaseFeature: DraftFeature {
     package let statements: [any CustomStatement.Type] = [
         PlanRelease.self, StageRelease.self, ApplyRelease.self, DiffRelease.self, SwitchRelease.self,
@@ -37,7 +40,8 @@ package struct ReleaseFeature: DraftFeature {
         let effects: [ReleaseEffect] = try await releaser.effects(onPlanned: TableChange.all(of: operations, catalog))
         var dropped: Set<RelationID> = []
         for case .drop(let ids) in operations { dropped.formUnion(ids) }
-        // A release among the operations has asked for the rivals that it ends.
+        // If the operations contain a release, that release already reports which other releases it ends. So only
+        // relations that are in service count here.
         let ended: [ReleaseEffect] = catalog.endedUndos(byDropping: dropped.filter { !catalog.standsBy($0) })
         return try await releaser.countingLosses(effects, ofTransaction: operations, catalog) + ended
     }

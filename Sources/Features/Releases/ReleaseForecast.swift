@@ -4,8 +4,9 @@ internal import Log
 package import SQL
 package import Session
 
-/// The answer to planning a release: what the release would change, and how much time and memory the new versions would
-/// take.
+/// The answer to `PLAN RELEASE`, the dry run of a deployment of SQL (a "release"): which relations would be added,
+/// changed or dropped, which harmful effects the user would have to accept, and how much time and memory building the
+/// new versions would take. The extension of ``Releaser`` below computes it.
 package struct ReleaseForecast: Sendable, Codable {
     package struct Line: Sendable, Codable {
         package var name: String

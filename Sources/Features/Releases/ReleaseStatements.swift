@@ -4,9 +4,13 @@ package import SQL
 package import Session
 internal import Synchronization
 
-// The SQL statements of releases, from `PLAN RELEASE` and `STAGE RELEASE` to `ROLLBACK RELEASE`, and their options. A
-// release builds new versions of relations beside the running ones, and then switches to them. Each statement here only
-// parses its arguments, calls ``Releaser``, and formats the result as rows.
+// The SQL statements with which a user deploys a change of the pipeline's SQL, which is called a release. `PLAN
+// RELEASE` is a dry run, `STAGE` builds the new versions of relations beside the running ones, `DIFF` compares their
+// rows, and `SWITCH` puts them into service; `APPLY` stages and switches in one go. `ROLLBACK` goes back, `DISCARD` and
+// `FINISH` drop the versions that do not serve, and `SHOW RELEASES` lists the releases.
+//
+// Each statement only parses its arguments, calls `Releaser`, and formats the result as rows. The file also has their
+// options, which the HTTP routes and the command line share.
 
 /// The options of a release's steps, as statements, routes and commands give them.
 package struct ReleaseOptions: Sendable {

@@ -4,11 +4,13 @@ internal import Log
 package import SQL
 package import Session
 
-/// Takes the steps of a release that need no user, from its staging until its inactive version is dropped. Amendments
-/// and whole replays go through the same steps.
+/// The background job that drives one release to its end, even if the client has gone or a node has crashed. A release
+/// is a deployed change of the pipeline's SQL: new versions of relations are built beside the old ones ("staged") and
+/// then switched to, and the old versions are kept for a while for a rollback. This job takes the steps that need no
+/// user. Corrections of records and replays of whole views are releases too, and go through the same steps.
 ///
-/// Each step is one change of the catalog. It is made for one version of the catalog, and the fold refuses it for any
-/// other. So after a crash a step has happened wholly or not at all, and the record says which:
+/// Each step is one change of the catalog. It is made for one version of the catalog, and is refused for any other. So
+/// after a crash a step has happened wholly or not at all, and the release's stored record says which:
 ///
 /// | the record | what is there | the next step |
 /// | --- | --- | --- |
@@ -21,9 +23,10 @@ package import Session
 /// | any of these, with a dropped relation | its other versions | ``Step/end`` |
 /// | any of these, outdated | only the version that serves | ``Step/rebuild`` |
 ///
-/// The gate is its expectations and rules. Rivals are releases of the same file or relations. Rows need no care: a new
-/// generation restores or backfills all that the catalog has. After a crash at the switch, queries keep the old
-/// versions until the new ones have their rows again.
+/// The gate is the user's rules that can block a release. Rivals are releases of the same file or relations. A release
+/// is outdated if its inactive versions were dropped because their records were corrected or erased. Rows need no care
+/// here: after a failure the cluster starts a new "generation", which restores or computes all relations that the
+/// catalog has. After a crash at the switch, queries keep the old versions until the new ones have their rows again.
 ///
 /// If a new version cannot be built, the release is discarded, and its record keeps the error.
 package struct ReleaseWorkflow: Workflow {

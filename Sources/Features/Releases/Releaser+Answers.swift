@@ -5,9 +5,10 @@ internal import Log
 internal import SQL
 internal import Session
 
-// The part of a release that deals with recorded functions, which are calls of a model or service whose answers are
-// kept in the log. A new version of a view may need new calls. So a plan counts these calls, and a switch waits for
-// their answers.
+// A view may use a recorded function, which calls a model or a service in the background and keeps the answers in the
+// log. When a release (a deployed change of the pipeline's SQL) builds a new version of such a view, that version may
+// need many new calls, which cost money and time. This file counts those calls for the release's plan, makes the switch
+// to the new version wait for their answers, and reports the calls that have failed.
 
 extension Releaser {
     /// Returns notes that say how many calls each recorded function would get if the plan were released.

@@ -3,8 +3,9 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-// Checks a table's rows against the constraints that a release adds. The tables are locked from the check until the
-// change is made, so that no write in between can break a new constraint.
+// When a release (a deployed change of the pipeline's SQL) adds a constraint to a table, the rows that the table
+// already has must meet it. This file checks those rows. The tables stay locked from the check until the change is
+// made, so that no write in between can break a new constraint.
 
 extension Releaser {
     /// Runs `change` unless a row breaks a constraint that these operations add. The tables of those constraints stay

@@ -4,8 +4,10 @@ package import Dataflow
 package import SQL
 package import Session
 
-// Makes a release wait for sources that copy a table from a database. The log lacks the rows of a new source, and may
-// lack the values of a new column. So the release switches only when the source has completed its copy.
+// A source that mirrors a database table begins by copying all rows of that table into the log, which can take hours. A
+// release (a deployed change of the pipeline's SQL) needs such a copy when it adds a source, and may need one when it
+// adds a column to a source. This file makes the release wait until the copy is complete before it switches to its new
+// versions, so that queries never see half-filled tables. It also tells the client about the progress.
 
 extension Releaser {
     /// The tables that the release adds, or to which it adds columns.

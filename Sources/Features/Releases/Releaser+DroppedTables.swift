@@ -5,9 +5,10 @@ internal import Log
 internal import SQL
 internal import Session
 
-// Keeps a release from bringing back the rows of a dropped table unnoticed. A statement that creates a dropped table
-// again gets an empty table. But a table in a pipeline file reads all records of its topic, including the dropped
-// table's. So such a release needs the user's consent.
+// Keeps a deployment from bringing back the rows of a dropped table unnoticed. Dropping a table leaves its records in
+// its topic, which is the table's part of the log. A single `CREATE TABLE` of the same name gets an empty table. But a
+// table that is declared in a deployed SQL file (a "release") reads all records of its topic, including the dropped
+// table's. This file detects that case, and reports it as a harmful effect that the user must accept.
 
 extension Releaser {
     /// The effects on the tables that a file adds over the records of dropped ones. `catalog` must have the new

@@ -5,9 +5,11 @@ internal import SQL
 internal import Session
 internal import Synchronization
 
-// Works out the effects of a release's switch or rollback, so that the user sees them first and can accept the harmful
-// ones. This file adds the effects on rights: the grants and policies that change, and the data that existing grants
-// would newly expose.
+// Before a release (a deployed change of the pipeline's SQL) is switched to or rolled back, the user is shown its
+// "effects", and must accept the harmful ones. This file assembles that list. It takes the effects on relations from
+// `ReleaseExchange`, and adds those on access: it tries the release's `GRANT` and policy statements on a copy of the
+// rights, and finds the data that existing grants would newly expose. It also writes the statements with which a
+// rollback restores the former rights.
 
 /// One step of a release, as one change of the control log together with all its effects. Every command shows the user
 /// this value, and carries out nothing else.

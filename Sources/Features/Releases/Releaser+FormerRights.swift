@@ -3,8 +3,10 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-// Revokes the rights that a pipeline file no longer states. If a user deletes a `GRANT` or a `CREATE POLICY` from the
-// file, the file's next release takes that right back.
+// A deployed SQL file says what should exist, including access rights. So if a user deletes a `GRANT` or a `CREATE
+// POLICY` from the file, the file's next deployment (a "release") must take that right back. This file compares the
+// rights that the last release stated with those that the new one states, and makes the operations that revoke the
+// difference.
 
 extension Releaser {
     /// Takes back the grants, memberships and policies that the file's last release has stated, and this one does not.

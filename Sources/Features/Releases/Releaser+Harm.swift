@@ -4,10 +4,13 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-// Finds the harm that a release would do to a table's data: rows that the table would lose, and values that a rollback
-// would change. Only the rows themselves show such harm, and it needs the user's consent.
-// A row is lost if the next version does not show its record. If that version is built, the two versions are compared.
-// A plan and a transaction have built nothing, so they read the table's records as the next version would.
+// A release (a deployed change of the pipeline's SQL) that changes a table reads the table's logged records again under
+// the new definition, and a stricter type may refuse some of them. This file finds such harm, which only the data
+// shows, so that the user can be asked to accept it first: rows that a table would lose, values that a rollback would
+// change, and rows of a seed (a view of constant reference data) that do not fit their types.
+//
+// If the table's next version is already built, the two versions are compared. A dry run and a transaction have built
+// nothing, so for them the table's records are read as the next version would read them.
 
 extension Releaser {
     /// The effects of the next switch or rollback of a release whose versions are built, with their verdicts.

@@ -5,10 +5,14 @@ internal import Log
 internal import SQL
 internal import Session
 
-// Checks that a release may change a table's primary key.
-// The next version reads all records again under its own key. But a deletion names only the key under which it was
-// written, and a replaced row may differ from its successor in the new key. Both rows would come back. In that case the
-// next version begins with copies of the present rows, which Releaser+RowCopies.swift makes.
+// Checks that a release (a deployed change of the pipeline's SQL) may change a table's primary key, and refuses it if
+// the present rows do not fit the new key.
+//
+// The table's next version reads all logged records again under the new key, which could bring old rows back: a
+// deletion names only the old key, and a replaced row may differ from its successor in the new key. So the next version
+// may have to begin with copies of the present rows, which Releaser+RowCopies.swift makes. This file refuses the change
+// where such copies are needed but impossible. For `UpgradeCorrections`, it also tells whether a table has had another
+// key in the past.
 
 extension Releaser {
     /// Refuses a change of the key that the present rows do not fit, or that would bring rows back. No consent allows
@@ -147,7 +151,8 @@ extension Releaser {
         return try await hasRefusedDeletion(table, schema)
     }
 
-    /// A deletion names only the key under which it was written, so a version with another key mostly refuses it.
+    /// Whether the table has refused a deletion, which hints at a former key: a deletion names only the key under which
+    /// it was written, so a version with another key mostly refuses it.
     private func hasRefusedDeletion(_ table: Relation, _ schema: TableSchema) async throws(SessionError) -> Bool {
         guard isStored(schema) else { return false }
         var refused: [Int: [Int64]] = [:]

@@ -4,8 +4,11 @@ internal import Log
 internal import SQL
 internal import Session
 
-// Counts the rows that a release would lose, such as by dropping a column or shortening a retention. The counts go into
-// the texts of the release's effects, so that the user knows how much is at stake before accepting a loss.
+// A release (a deployed change of the pipeline's SQL) can lose data, such as by dropping a column or shortening a
+// table's retention. The user must accept each such "effect" by its id. This file counts the rows that would be lost
+// from each view and each sink's target, and adds the counts to the effects' texts, so that the user knows how much is
+// at stake. It also refuses a step whose losses are not accepted, and keeps the old versions longer after an accepted
+// loss, so that the user can still roll back.
 
 extension Releaser {
     /// Returns the effects with the numbers of rows that each loss takes from each view and from each sink's target.

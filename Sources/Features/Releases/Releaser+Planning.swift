@@ -5,9 +5,10 @@ internal import Log
 package import SQL
 package import Session
 
-// Turns a release's draft, which is the statements that the user wants, into its plan, which is the compiled new
-// versions. These methods complete the draft, compile it, and check the client's rights. None of them changes the
-// catalog.
+// The preparation of a release, which is a deployed change of the pipeline's SQL. It turns the user's parsed statements
+// (a "draft") into the compiled new versions of the relations (a "plan"). These methods fill in what the statements
+// leave open, such as a source's columns, compile the draft, and check the client's rights. For a transaction, they
+// also give the whole release as one list of catalog operations. None of them changes the catalog.
 
 extension Releaser {
     /// Completes a draft. It asks the external systems for the tables that `CREATE SOURCES` covers, and for the columns
@@ -131,7 +132,8 @@ extension Releaser {
         }
         guard !plan.isEmpty else { return nil }
         if let running: JobRecord = plan.after.running(beside: plan.release) { throw SessionError.busy(with: running) }
-        // The change drops the other versions of its rivals, so the new ones must not share their operators.
+        // The change drops the inactive versions of competing releases, so the new versions must not share operators
+        // with those.
         let way: [CatalogOperation] = catalog.makingWay(for: plan.release)
         let endedUndos: [ReleaseEffect] = catalog.endedUndos(by: plan.release)
         if !way.isEmpty {

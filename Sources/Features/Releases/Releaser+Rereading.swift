@@ -3,9 +3,11 @@ internal import Coordination
 internal import Dataflow
 internal import SQL
 
-// Decides when a table's new version must decode all its records again. Normally the new version keeps the old one's
-// values, and its decisions on which records are accepted. But if the senders changed their format first and the table
-// only follows, the purpose of the change is to read the records that they have already sent in the new way.
+// When a user changes a table's columns, the table's new version normally keeps the old one's values, and its decisions
+// on which logged records are accepted. But sometimes the senders changed their format first: they already send `mail`,
+// and the user now renames the column `email` to match. The point of that change is to read the records that have
+// already arrived in the new way. This file detects such tables from their counts of unknown fields and malformed
+// records, and has their new versions decode all records again.
 
 extension Releaser {
     /// The versions that serve, of the tables whose next versions must judge all records again.

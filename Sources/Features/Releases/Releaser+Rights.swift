@@ -4,8 +4,10 @@ internal import Log
 internal import SQL
 internal import Session
 
-// Checks that a client may take the later steps of a staged release, such as the switch or a rollback. Rights can
-// change after the staging, so each step is judged by the rights that hold when it is taken.
+// A release (a deployed change of the pipeline's SQL) is first built, and may be switched to or rolled back much later,
+// when the user's rights have changed. This file checks each such step against the rights that hold when the step is
+// taken. If a background job on the cluster's leading node (the "driver") takes the step, it uses the rights of the
+// user who began the release.
 
 extension Releaser {
     /// Throws unless the client owns what the release changes. An owner may compare, discard or finish the release.

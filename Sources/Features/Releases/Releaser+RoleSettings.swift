@@ -3,8 +3,9 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-// Applies the settings that `ALTER ROLE … SET` has stored, such as the search path and the time zone, to the statements
-// of a pipeline file that the role releases.
+// A user can store settings for a role with `ALTER ROLE … SET`, such as a search path or a time zone, and expects them
+// to hold for the role's SQL. Deploying a SQL file (a "release") does not run its statements in an ordinary session. So
+// this file attaches the role's stored settings to those statements before they are compiled.
 
 extension Releaser {
     /// Lets the statements of a pipeline's text use the settings that are stored for the client's role.

@@ -6,13 +6,18 @@ internal import Reading
 internal import SQL
 internal import Session
 
-// Changes a table's primary key by copying its present rows, because reading the old records under the new key could
-// bring deleted or replaced rows back.
-// While the table's writers wait, the rows are appended to its topic as `Replacement` records, which count for no
-// version yet. The next version gets an amendment that admits these copies and makes all earlier records void. So that
-// version is still a function of the log, and a copy that is cut short changes nothing.
-// The inactive version reads later records under its own key, and may come to differ. So a switch or a rollback
-// compares the two versions while the writers wait. If they differ, it copies the rows and rebuilds the inactive one.
+// Carries out a change of a table's primary key. A new version of a table normally reads the table's old records from
+// the log again, but under a new key that could bring deleted or replaced rows back. So the new version begins with
+// copies of the present rows instead.
+//
+// While the table's writers wait, the rows are appended to the table's part of the log as `Replacement` records, which
+// no version reads yet. The new version gets an "amendment", a note in its definition that admits these copies and
+// voids all earlier records. So the new version can still be computed from the log alone, and copying that is cut short
+// changes nothing.
+//
+// Until the switch, and afterwards for a rollback, both versions exist and read later records under their own keys, so
+// they may come to differ. A switch or a rollback therefore compares them while the writers wait. If they differ, it
+// copies the rows again and rebuilds the inactive version.
 
 extension Releaser {
     /// Returns the changes that give their table another key, and whose new version can begin with copies of the

@@ -5,8 +5,10 @@ internal import Log
 internal import SQL
 internal import Session
 
-// Staging, the first step of a release. It checks a draft, and makes the change of the catalog that starts building the
-// new versions beside the running ones. A draft that only adds relations is applied directly.
+// Staging, the first step of a release. A release deploys a change of the pipeline's SQL without downtime, by building
+// new versions of the relations beside the running ones and switching to them later. This file takes the user's parsed
+// statements (a "draft"), checks rights and harmful effects, waits for or ends competing releases, and makes the change
+// of the catalog that starts the build. A draft that only adds relations needs no switch, and is applied directly.
 
 extension Releaser {
     /// Begins to build the new versions. Returns no release if the draft changes nothing.
@@ -193,7 +195,7 @@ extension Releaser {
             member.new?.statement = ""
             return member
         }
-        // A release that changes nothing spends no new id.
+        // An id that a project accepts only once is not used up by a release that changes nothing.
         if plan.isEmpty, access.isEmpty {
             let spent: [String] = (release.file?.spentIDs ?? []).filter {
                 release.formerFile?.spentIDs?.contains($0) == true

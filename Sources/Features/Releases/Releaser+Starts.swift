@@ -5,8 +5,10 @@ internal import Log
 internal import SQL
 internal import Session
 
-// Fixes the point in the log at which a view changes "from now on". Such a view keeps its rows, and applies its new
-// definition only to later records. The point is that of a snapshot, from which the new version takes its state.
+// A user can change a view "from now on": the view keeps its rows, and its new definition applies only to later
+// records. That needs an exact point in the log that divides earlier records from later ones, called the view's
+// "start". This file chooses that point when the change is deployed. It makes a snapshot of all state and takes the
+// snapshot's position, because the new version of the view begins with the state in that snapshot.
 
 extension Releaser {
     /// A point, and the snapshot that has the former versions at that point.

@@ -4,8 +4,12 @@ internal import Log
 package import SQL
 package import Session
 
-// The steps of a release that users ask for: stage, apply, diff, switch, roll back, discard and finish, and the list of
-// releases. The types at the top are the results of these steps.
+// The entry points for each step of a release, which the SQL statements and the HTTP routes call. A release deploys a
+// change of the pipeline's SQL without downtime. `stage` builds new versions of the relations beside the running ones,
+// and `diff` compares their rows. `switchOver` puts the new versions into service unless the user's rules (the "gate")
+// or an unaccepted harmful effect block that, and `apply` stages and switches in one go. `rollBack` returns to the old
+// versions, `discard` and `finish` drop the versions that do not serve, and `list` lists the releases. The types at the
+// top are the results of these steps.
 
 /// A release as lists show it. Times are microseconds since 1970.
 package struct ReleaseLine: Sendable, Codable {

@@ -5,8 +5,11 @@ internal import Log
 internal import SQL
 internal import Session
 
-// The changes of the catalog that switch, roll back, block and end a release. A switch gives the relations' names to
-// the new versions, and a rollback gives them back to the old ones. The code calls both an exchange.
+// The last steps of a release, which is a deployed change of the pipeline's SQL whose new versions of relations are
+// built beside the old ones. A switch gives the relations' names to the new versions, and a rollback gives them back to
+// the old ones; the code calls both an "exchange". This file checks that an exchange is possible, allowed and accepted
+// by the user, ends competing releases, and then submits the exchange. It also marks a release as blocked, and ends a
+// release by dropping the versions that do not serve.
 
 extension Releaser {
     /// Lets the inactive version serve, once it has its rows. The rules of the release's gate are not checked here.
@@ -20,7 +23,7 @@ extension Releaser {
             let release: Release = try Self.release(number, in: catalog)
             // Another client, or the driver, has already made the change.
             guard (release.state == .switched) != toNew else { return release }
-            // The old version of an amendment has given its state away.
+            // The old versions of a correction of records have handed their state over, so they cannot serve again.
             guard release.isKept, toNew || release.keep > 0 else {
                 throw SessionError.refusal(
                     "the other version of release \(number) is no longer kept\(release.note.map { ": \($0)" } ?? "")")

@@ -3,11 +3,14 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-// Protects a transaction that drops or replaces materialized views from ending up with no views at all. Its change of
-// the catalog is final once it is in the control log, but its new views are built only afterwards, and may fail. So
-// COMMIT first stages the new views as a trial release, waits for their rows, and discards that release.
-// The real build can still fail, above all over the transaction's own rows. So the former views stay as the previous
-// versions of a release until the new ones run: see `Catalog.keepingDroppedViews(of:by:)`.
+// Protects a transaction that drops or replaces materialized views from ending up with no views at all. The
+// transaction's change of the catalog is final once it is committed, but its new views are built only afterwards, and
+// may fail. So COMMIT first builds the new views on trial, as hidden versions beside the running ones (a "release"),
+// waits for their rows, and discards them.
+//
+// The real build can still fail, above all over the transaction's own rows. So the former views are kept until the new
+// ones run (see `Catalog.keepingDroppedViews(of:by:)`). After the commit, this file drops the former views, or tells
+// the client how to get them back.
 
 extension Releaser {
     /// Builds the transaction's new views as a trial, if the transaction takes views away.

@@ -5,8 +5,11 @@ internal import Log
 package import SQL
 package import Session
 
-// The client's side of a running release. The driver builds and switches the release, while these methods wait for it,
-// tell the client of the progress, and outlast a recovery of the cluster.
+// What a client's session does while its release runs. A release deploys a change of the pipeline's SQL, by building
+// new versions of relations in the background and then switching to them. The cluster's leading node (the "driver")
+// does that work, which can take long. These methods start a release that switches by itself, wait until the versions
+// are built and queries on all nodes see them, tell the client of the progress, and keep waiting through a recovery of
+// the cluster.
 
 extension Releaser {
     /// How long a step waits for a cluster that recovers.

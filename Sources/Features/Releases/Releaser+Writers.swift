@@ -5,11 +5,14 @@ internal import Log
 internal import SQL
 internal import Session
 
-// Switches a table to its next version while clients write to it, so that no write is lost without consent.
-// Counting the table's lost rows may take long, so writers go on meanwhile. Then they wait, and only the records that
-// have come since the count are checked. The writers continue when all nodes know the next version, which judges their
-// records from then on. Sources and other producers of Kafka cannot be made to wait, so their records wait in the log
-// instead.
+// Switches a table to a new definition (its "next version") while clients write to it. The next version may refuse rows
+// that the present one accepts, and no row may be lost without the user's consent, not even one that is written during
+// the switch.
+//
+// Counting the rows that would be lost may take long, so writers go on meanwhile. Then they are made to wait, and only
+// the records that have come since the count are checked. The writers continue when all nodes know the next version,
+// which validates their records from then on. Sources and other producers of Kafka cannot be made to wait, so their
+// records wait in the log instead. A release's switch or rollback and a transaction's COMMIT all go through this file.
 
 extension Releaser {
     /// How long the writers of a table wait for the other nodes to learn its next version.

@@ -5,12 +5,13 @@ internal import Log
 internal import SQL
 package import Session
 
-/// Carries out the steps of releases with the rights of one client.
+/// Deploys changes of the pipeline's SQL without interrupting readers, with the rights of one client. Each such
+/// deployment, whether of a whole SQL file or of one `ALTER TABLE`, is called a release.
 ///
-/// A release changes relations without interrupting their readers. A ``ReleaseDraft`` is compiled into a
-/// ``ReleasePlan``. Staging builds the new versions beside the running ones. A switch (``ReleaseExchange``) lets the
-/// new versions serve, and keeps the old ones running for a while, so that a rollback is possible. A harmful effect
-/// blocks a step until the user accepts it (``Consent``).
+/// The user's statements (``ReleaseDraft``) are compiled into a ``ReleasePlan``. Staging builds the new versions of the
+/// affected relations beside the running ones. A switch (``ReleaseExchange``) lets the new versions serve, and keeps
+/// the old ones running for a while, so that a rollback is possible. A harmful effect, such as a dropped column, blocks
+/// a step until the user accepts it (``Consent``).
 ///
 /// A `Releaser` keeps no state between steps: all that is known about a release is in the catalog. Each step is
 /// computed for one version of the catalog, and is computed again if another change came first. This file has those

@@ -4,8 +4,10 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-/// The statement `REPLAN`, which gives views the plans that they would get now. Each new plan is built beside the old
-/// one, and has the same rows.
+/// The statement `REPLAN`. A materialized view's query plan, such as its order of joins, is chosen when the view is
+/// created, and may become poor as the data grows. `REPLAN` plans one view or all views again with fresh statistics. If
+/// a plan differs, the view is rebuilt with it beside the running version and then switched over, so readers see the
+/// same rows throughout.
 struct Replan: CustomStatement {
     static let form: String = "REPLAN view | ALL"
 

@@ -3,8 +3,10 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-/// One grant, membership or policy. Comparing the set of these facts before and after a release shows what the release
-/// does to rights.
+/// One fact about access, such as "role `analyst` may read `orders`": a role, a membership, a grant or a row policy. A
+/// deployed SQL file (a "release") may change rights, and the user must see and accept any change that opens data to
+/// somebody. ``Releaser`` finds the changes by comparing the sets of these facts before and after the release. Each
+/// fact can describe its change for the user, and can print the SQL that makes it true or false, which a rollback runs.
 enum RightsFact: Hashable {
     case role(String)
     case noSQL(String)

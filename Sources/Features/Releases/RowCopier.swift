@@ -7,11 +7,15 @@ internal import SQL
 internal import Session
 internal import Synchronization
 
-/// Appends a table's rows and open dead letters to its topic, for a version with another primary key.
+/// Copies a table's present rows to the end of its topic (the table's part of the log) when the table gets another
+/// primary key. Reading the old records again under the new key could bring deleted or replaced rows back, so the
+/// table's next version reads these copies instead. Refused records that nobody has dealt with yet (open dead letters)
+/// are copied too. The result is an `Amendment`, which tells the next version to read the copies and to ignore all
+/// earlier records.
 ///
 /// The copies have the columns of the version that serves, so the next version converts them like its other records.
-/// They stand for the records below the frontier at which the rows were read. Clients wait meanwhile, but a producer
-/// that writes straight to the log in Kafka does not. Its records lie between the copies then, and must win over them.
+/// They stand for all records up to the offsets at which the rows were read. Clients wait meanwhile, but a producer
+/// that writes straight to the log in Kafka does not. Its records then lie between the copies, and must win over them.
 struct RowCopier {
     /// How many bytes of copies are appended at once.
     private static let appendBytes: Int = 4 << 20

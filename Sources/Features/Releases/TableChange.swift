@@ -1,8 +1,10 @@
 internal import Dataflow
 internal import SQL
 
-/// The present and the next version of a table that a switch, a rollback or a COMMIT is about to change. Both read the
-/// same records. The checks for lost rows and changed keys use this pair to tell how the versions differ.
+/// A table's definition before and after a change, such as an `ALTER TABLE` or its rollback. Both versions read the
+/// same records from the log, but with other columns or another key the next version may refuse or merge rows that the
+/// present one shows. The checks that warn of lost rows and guard changes of the primary key use this pair to ask how
+/// the versions differ. The file also collects the pairs of a deployment (a "release") or of a transaction.
 struct TableChange {
     /// The name that users know the table by.
     let name: String

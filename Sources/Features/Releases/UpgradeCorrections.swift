@@ -5,11 +5,14 @@ internal import Log
 internal import SQL
 internal import Session
 
-/// The job that recomputes views and sinks after an upgrade has corrected a fault that affects their rows. It runs on
-/// the driver.
+/// The background job that repairs results after an upgrade. When a new version of Dataprism fixes a bug (a "fault")
+/// that gave views or sinks wrong rows, the rows that were computed earlier stay wrong. This job, which runs on one
+/// node of the cluster, finds the affected relations and computes them again. If it cannot, it stores the reason, and
+/// the owner decides with the statement `CORRECT`.
 ///
-/// It works on one relation at a time, so that only one needs its memory twice. All its progress is in the relations'
-/// ``FaultReview``s, so another driver goes on where this one stops. See `docs/decisions/0121-upgrades-correct.md`.
+/// It works on one relation at a time, so that only one needs its memory twice. All its progress is stored with the
+/// relations, as ``FaultReview``s, so another node can go on where this one stops. See
+/// `docs/decisions/0121-upgrades-correct.md`.
 struct UpgradeCorrections: Job {
     private let releaser: Releaser
 
@@ -37,8 +40,8 @@ struct UpgradeCorrections: Job {
         }
         let due: [OutdatedRelation] = outdated.filter { $0.relation.review?.obstacle == nil }
         guard let next: OutdatedRelation = due.first(where: \.isStale) ?? due.first else {
-            // A dormant fault wakes with the first row that fails. Looking for such rows takes a tenth of the time at
-            // most.
+            // Some faults do harm only once a row has failed, so the job keeps looking for such rows. That takes a
+            // tenth of the time at most.
             let pause: Duration = max(.seconds(1), (.now - began) * 9)
             return outdated.isEmpty ? .on(.catalog) : .on(.catalog, within: pause)
         }
@@ -85,7 +88,8 @@ struct UpgradeCorrections: Job {
 }
 
 extension Releaser {
-    /// Gives a relation the plan of this release, and returns when the new version serves.
+    /// Rebuilds a relation with the plan that this version of Dataprism gives it, and returns when the rebuilt relation
+    /// serves.
     func correct(_ outdated: OutdatedRelation, acceptsLoss: Bool) async throws(SessionError) {
         if await isRight(outdated, await backend.catalog().0) {
             return try await store(.passed, of: outdated.relation.id)

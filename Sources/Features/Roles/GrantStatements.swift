@@ -227,7 +227,8 @@ private struct Granting: Sendable {
     ) async throws -> StatementResult {
         await context.services.readAccessUpdates()
         let before: Policy = try context.services.lastPolicy ?? context.policy
-        // Nodes of earlier builds may be members as long as nobody has an option.
+        // Nodes with older software may be in the cluster as long as nobody has a grant option. So `.cascade` is sent
+        // only if somebody has one.
         let hasOptions: Bool = before.access.roleNames.contains { name in
             before.access[role: name]?.grants.contains { $0.isOption != nil } == true
         }

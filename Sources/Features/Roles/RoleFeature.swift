@@ -3,8 +3,9 @@ internal import Dataflow
 package import SQL
 package import Session
 
-/// Registers the statements about roles, rights, policies and log-ins. This module only changes rights; the module
-/// `Session` enforces them.
+/// Plugs access management into the SQL sessions. It registers the statements about roles, grants, row policies and
+/// log-ins. It also starts a background job for each sink that row policies could restrict, so that the sink exports
+/// only the rows that its owner may see. This module only changes rights; the module `Session` enforces them.
 package struct RoleFeature: Feature {
     package let statements: [any CustomStatement.Type] = [
         SetRowSecurity.self, CreateRole.self, AlterRoleSetting.self, AlterDatabaseSetting.self,

@@ -3,8 +3,9 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-/// A role as a statement names it. The name is resolved when the statement runs, because only the session knows which
-/// role it stands for.
+/// A role as a SQL statement names it: by its name, or as `CURRENT_USER` or `SESSION_USER`. The parser does not know
+/// who is logged in, so statements such as `ALTER ROLE … SET` keep this value, and resolve it to a real name when they
+/// run.
 enum RoleName: Sendable {
     case named(String)
     case currentUser

@@ -4,7 +4,10 @@ internal import Log
 internal import SQL
 internal import Session
 
-/// The statement `SHOW ACCESS`, which lists roles, rights and log-ins. Only administrators see those of other users.
+/// The statements `SHOW ACCESS`, `SHOW ROLES`, `SHOW USERS`, `SHOW GRANTS`, `SHOW TOKENS`, `SHOW PROVIDERS` and `SHOW
+/// AUDIT`, with which users see who may do what, how they can log in, and what the audit log has recorded. Only
+/// administrators see the entries of other users. The extension of `Policy` below selects the roles and grants that a
+/// client may see.
 struct ShowAccess: CustomStatement {
     static let form: String = "SHOW [ALL] {ACCESS | ROLES | USERS | GRANTS | TOKENS | PROVIDERS | AUDIT [LIMIT n]}"
 

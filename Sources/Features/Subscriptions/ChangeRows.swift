@@ -3,8 +3,11 @@ internal import Log
 internal import Session
 internal import Synchronization
 
-/// Presents a subscription as the stream of rows that `SUBSCRIBE` returns. The rows of each epoch end with a row that
-/// has only the token.
+/// Turns the live changes of a query into the endless result set that a SQL client gets from `SUBSCRIBE`. Changes come
+/// in numbered steps, called epochs. Each row of the result has the query's columns, preceded by `_epoch` and by
+/// `_diff`, which is positive for an added row and negative for a removed one. Each epoch ends with a row whose `_diff`
+/// is 0 and whose `_token` lets the client resume after that epoch. A row whose `_diff` is NULL tells the client to
+/// discard all rows that it has.
 final class ChangeRows: EndlessRows {
     /// The columns before those of the query.
     static func columns(showsPosition: Bool) -> [ColumnSchema] {

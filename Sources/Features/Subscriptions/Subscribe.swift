@@ -4,8 +4,10 @@ internal import SQL
 internal import Session
 internal import Synchronization
 
-/// The statement `SUBSCRIBE`. Its answer has the present rows of a view or a query, followed by their changes, and
-/// never ends by itself.
+/// The statement `SUBSCRIBE`, for a SQL client that wants to follow a view or a query live instead of polling it. Its
+/// answer has the present rows, followed by their changes, and never ends by itself. A client that has lost its
+/// connection resumes with `AFTER 'token'`, using the last token that it received. This type parses the statement and
+/// its options, and starts the subscription; ``ChangeRows`` formats the rows.
 struct Subscribe: SubscribingStatement {
     static let form: String =
         "SUBSCRIBE [TO] {name | (query)} [AFTER 'token'] [WITH (rows = false, reset = true, position = true, budget = '64MB')]"

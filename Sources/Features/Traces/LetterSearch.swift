@@ -4,9 +4,13 @@ internal import Reading
 internal import SQL
 internal import Session
 
-/// Finds the dead letters that matter to a trace: it tells whether a refused record would have met the traced
-/// condition. Each term of the condition decodes only the columns that it uses, so a fault in another column does not
-/// hide the record.
+/// Helps `TRACE` explain why a row is missing from a view. The cause may be a record that its table has refused, such
+/// as for a malformed field, and keeps as raw text (a "dead letter"). This type tells whether such a record would have
+/// met the user's condition, such as `customer = 42`, so that ``TraceReport`` lists only the relevant dead letters.
+///
+/// The record cannot be decoded as a whole. So each term of the condition decodes only the columns that it uses, and a
+/// fault in another column does not hide the record. If no term can be decoded, the text is searched for the
+/// condition's constants.
 struct LetterSearch {
     private let terms: [(decoder: SourceDecoder, prefilter: TraceSlice.Prefilter)]
     private let constants: [[Substring]]

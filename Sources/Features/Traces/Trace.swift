@@ -7,8 +7,10 @@ internal import SQL
 internal import Session
 internal import Synchronization
 
-/// The statement `TRACE`. For the rows of a view that meet a condition, it shows the records that have made them, how
-/// the rows have changed, and what was dropped on the way.
+/// The statement `TRACE`, with which a user debugs a wrong or missing row of a view, as in `TRACE revenue WHERE region
+/// = 'north'`. It shows the input records that have made the matching rows, how these rows have changed, and which
+/// records were dropped on the way. This file parses the statement, limits how many traces run at once, and runs each
+/// on a thread of low priority. `Tracer` does the search, and ``TraceReport`` formats the answer.
 struct Trace: RowStatement {
     static let form: String = "TRACE view [WHERE condition] [LIMIT n]"
     static var resultColumns: [ColumnSchema]? { TraceReport.columns }

@@ -3,9 +3,10 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-/// Turns the findings of `TRACE` into the rows of its answer: the traced rows, the records that made them, their
-/// changes, and the records that were dropped on the way. Each of these lists has at most `limit` lines, and a note
-/// says if there are more.
+/// Formats the answer of `TRACE`, the statement with which a user asks where some rows of a view came from. The answer
+/// lists the traced rows, the input records that made them, the rows' changes, and the records that were dropped on the
+/// way, including those that their table has refused or that a correction has deleted. Each of these lists has at most
+/// `limit` lines. Notes at the end say what is left out, because of that limit, missing rights or deleted history.
 final class TraceReport {
     static let columns: [ColumnSchema] = [
         ("part", DataType.text), ("step", .text), ("relation", .text), ("source", .text), ("_partition", .integer),

@@ -6,8 +6,9 @@ internal import SQL
 internal import Session
 internal import Synchronization
 
-// The input of `TRACE`, which finds the records that have made a view's rows. These types read the tables and views for
-// one trace, all at one epoch, and keep the trace within the time and the memory of a query.
+// `TRACE` explains rows of a view by finding the input records that have made them, for which it may have to read much
+// of the log. These types do that reading for one trace. They read all tables and views as of the same moment (one
+// epoch), and keep the trace within the time and the memory that a query may use.
 
 /// Holds a trace to the limits of time and memory that a query has.
 final class TraceBudget: Sendable {
@@ -72,7 +73,8 @@ struct TraceReads: Sendable {
     }
 }
 
-/// Reads tables for a trace, and remembers what it has seen beside their rows.
+/// Reads tables for a trace. It also remembers what the scans have found besides rows: watermarks, refused records, and
+/// whether old records were deleted.
 final class TraceTables: TraceInput {
     struct Seen {
         let watermarks: [[(time: Int64, value: Int64)]]

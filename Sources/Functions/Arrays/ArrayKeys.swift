@@ -1,9 +1,11 @@
-/// The internal table function `array_keys`, which lets a join on `&&` or `@>` of arrays run as a join on equal keys.
-/// It expands an array into its keys, and two arrays can match only if they share a key. Only plans call it.
+/// Makes joins on arrays fast. A join on `a.tags && b.tags` (overlap) or on `@>` (containment) would have to compare
+/// every pair of rows. But two such arrays can match only if they share an element. So the planner expands each array
+/// into one row for each element, with this internal table function `array_keys`, and joins on equal keys. Users do not
+/// call it.
 ///
 /// A key is a kind and an element. An array has one key of kind 0 for each distinct element that is not NULL. A row is
-/// copied for each of its keys, so a long array gets no such keys. Instead, it meets all rows of the other side through
-/// a key of kind 1 or 2.
+/// copied for each of its keys, so a long array gets no such keys. Instead, it is paired with all rows of the other
+/// side through a key of kind 1 or 2, which has no element.
 package enum ArrayKeys: Int32, Sendable {
     /// The two sides of `&&`. On the first side, each key also carries the array's smaller elements.
     case first = 0, second = 1

@@ -1,4 +1,6 @@
-/// Makes one array with a further dimension out of arrays of the same shape.
+/// Builds a multidimensional SQL array by stacking arrays of the same shape, as `ARRAY[ARRAY[1, 2], ARRAY[3, 4]]` does.
+/// The extensions below also deal with shapes: one checks that an array can be read as keys and values, and the other
+/// turns nested JSON arrays into a SQL array.
 package struct ArrayStack {
     /// The number of arrays so far.
     package private(set) var count = 0

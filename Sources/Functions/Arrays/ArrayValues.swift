@@ -1,4 +1,6 @@
-/// Finds values in an array. For many look-ups in a long array, it sorts the array's values first.
+/// Tests whether values occur in a SQL array, for operators such as `@>` and `&&`, which look up every element of one
+/// array in another. A linear search for each would take quadratic time. So for many look-ups in a long array, this
+/// type sorts the array's values first, and searches by bisection.
 struct ArrayValues {
     private let array: ArrayBytes
     /// The indices of the elements, sorted by value. It is nil if a linear search is as fast.

@@ -1,4 +1,5 @@
-/// The three text forms of binary data that SQL's `encode` and `decode` convert to and from.
+/// The three text forms of binary data (`base64`, `hex` and `escape`) that SQL's `encode` and `decode` convert to and
+/// from, with PostgreSQL's rules and errors. It also has the check for valid UTF-8 that `convert_from` uses.
 enum BinaryEncoding {
     case base64, hex, escape
 
@@ -152,7 +153,8 @@ enum BinaryEncoding {
         return bytes
     }
 
-    /// Where the bytes are not UTF-8 or contain a 0, which a text cannot, and how many of them a message shows.
+    /// Finds the first sequence that a SQL text cannot hold: invalid UTF-8, or a zero byte. Returns its position and
+    /// the number of bytes to show in the error, or nil if all bytes are valid.
     static func invalidUTF8(_ bytes: Bytes) -> (Int, Int)? {
         var position = 0
         while position < bytes.count {

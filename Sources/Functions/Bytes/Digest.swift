@@ -1,6 +1,7 @@
 internal import CCrypto
 
-/// Computes cryptographic hashes with libcrypto.
+/// The hash algorithms behind the SQL functions `md5`, `sha224`, `sha256`, `sha384` and `sha512`. It is a thin wrapper
+/// around OpenSSL's libcrypto.
 enum Digest {
     case md5, sha224, sha256, sha384, sha512
 

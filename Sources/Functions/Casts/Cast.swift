@@ -1,4 +1,6 @@
-/// How values of one type are converted to another, and where PostgreSQL does this implicitly.
+/// One allowed conversion between two SQL types, such as `integer` to `bigint`. When a query mixes types or writes
+/// `x::type`, the SQL compiler consults the table ``all``, which follows PostgreSQL. It says whether the cast exists,
+/// whether the user must write it out, and which function performs it.
 package struct Cast: Sendable {
     package enum Context: Int, Sendable, Comparable {
         /// The cast is applied wherever it is needed.

@@ -1,4 +1,6 @@
-/// Casts that use the types' texts: from and to text and character, and of arrays element by element.
+/// The SQL casts that work by printing or parsing a value: from any type to `text` or `character` and back, as in
+/// `'42'::integer`, and between `json` and `jsonb`. The file also has the casts of arrays, which cast each element, and
+/// the helper ``ArrayKernels`` that maps a function over the elements of arrays.
 enum TextCasts {
     static let all: [ScalarFunction] =
         DataType.allCases.filter { $0 != .text && $0 != .character }.flatMap { type in

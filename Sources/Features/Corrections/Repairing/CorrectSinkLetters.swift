@@ -6,8 +6,10 @@ internal import SQL
 internal import Session
 internal import Synchronization
 
-// `RETRY` and `DISMISS DEAD LETTERS` for a sink, whose dead letters are the rows that its target has refused. For a
-// view, these statements only explain why its dead letters cannot be closed.
+// When the system that a sink writes to refuses a row, the sink keeps the row and the reason as a "dead letter". This
+// file runs the statements with which a user closes such letters: `RETRY DEAD LETTERS` has the sink write the rows
+// again, and waits briefly for the result; `DISMISS DEAD LETTERS` gives the rows up. A view's dead letters are errors
+// of its query, so for a view these statements only explain how to fix the cause.
 
 extension LetterOrder {
     /// How long RETRY waits for the sink's next batch.
@@ -88,7 +90,8 @@ extension LetterOrder {
             guard catalog[sink.relation] != nil, .now < began + waitLimit, !orders.isPaused || told == 0 else {
                 return false
             }
-            // The order's epoch may have come before the sink knew of the order. So the order is sent a second time.
+            // The sink may have processed the epoch that carried the order before it knew of the order. So the order is
+            // sent a second time.
             if told == 0 || told == 1 && .now > began + waitLimit / 3 {
                 orders.retriedAt = version
                 do throws(CoordinationError) {

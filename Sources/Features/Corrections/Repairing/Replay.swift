@@ -4,8 +4,13 @@ internal import Log
 internal import SQL
 internal import Session
 
-/// The statement `REPLAY`, which computes a view again, either completely or for a range of time or a condition.
-/// Queries get the old rows until it is done.
+/// The statement `REPLAY`, for a user who wants a materialized view computed again from the records in the log. Queries
+/// get the old rows until the replay is done.
+///
+/// With a time range or a condition, as in `REPLAY sales FROM '2024-05-01'`, only the matching part of the view (a
+/// "slice") is computed again. The session stores a job record, and asks the driver (the node that leads the cluster's
+/// processing) to do the work. Views that cannot be sliced are rebuilt whole by a release, which builds a new version
+/// beside the running one and then switches to it.
 struct Replay: CustomStatement {
     static let form: String = "REPLAY view [FROM time] [TO time] [WHERE condition]"
     private let name: NameSyntax
@@ -147,7 +152,8 @@ struct Replay: CustomStatement {
 
 /// The steps that a replay's session takes, or ``ReplayWorkflow`` in its place.
 extension Action.Context {
-    /// Asks the driver once. Another replay of the same views may have begun since this one was discarded.
+    /// Asks the driver to replay the slice, unless the replay's record has ended. After this replay was discarded,
+    /// another replay of the same views may have begun.
     func replay(_ partialBackfill: PartialBackfill, of record: ReplayRecord, _ catalog: Catalog, after version: Int64)
         async throws
         -> PartialBackfillReport
@@ -185,7 +191,7 @@ extension Action.Context {
         }
     }
 
-    /// Computes all rows of these views again. Returns what becomes of other releases.
+    /// Computes all rows of these views again. Returns notes that say how other releases are affected.
     func replay(whole views: [RelationID], _ source: String) async throws -> [String] {
         guard !views.isEmpty else { return [] }
         var draft = ReleaseDraft(source: source, tag: "REPLAY")

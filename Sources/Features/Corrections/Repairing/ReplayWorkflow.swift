@@ -3,9 +3,13 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-/// Finishes a partial replay whose session has failed. Normally the client's session takes all steps of the replay
-/// itself. If it fails, this workflow takes the remaining ones, and reads from the journal which slice was being
-/// replayed.
+/// Finishes a `REPLAY` of a part of a view (a "slice") when the session that began it has failed. `REPLAY` computes a
+/// view's rows again from the log, and stores a record in the catalog that blocks other changes of the view meanwhile.
+/// Normally the client's session takes all steps and ends that record.
+///
+/// This background job watches the record. If no replay has been running for five seconds, the job reads from the
+/// replay's journal which slice was asked for, and takes the remaining steps. If the session had not yet written the
+/// journal, the job discards the replay.
 struct ReplayWorkflow: Workflow {
     /// How long a record may exist without a running replay: before its client has started the replay, or after the
     /// replay is done.

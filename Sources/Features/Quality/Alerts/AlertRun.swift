@@ -4,7 +4,10 @@ internal import Log
 internal import SQL
 internal import Session
 
-/// One evaluation of an alert, which runs the alert's query and records the firings that begin or end.
+/// One evaluation of an alert. An alert is a user's query whose result rows are problems to report. ``AlertWatch``
+/// starts a run at each interval. The run executes the query and updates the alert's table, where each problem has a
+/// row that is `pending` (seen, but not for long enough), `firing` or `resolved`. Sinks forward that table's rows to
+/// other systems. This type also resolves the firing rows of an alert that is about to be dropped.
 ///
 /// All state of an alert is in the alert's table, and a run changes that table only under its lock. So each firing is
 /// written once, whichever node runs the alert and whenever a node fails.
@@ -16,7 +19,8 @@ package struct AlertRun {
 
     /// The id of the row that says that the query fails. The ids of pending rows end with `pendingMark`.
     package static let (failedID, pendingMark): (String, String) = ("failed", " pending")
-    /// The id of a pending row that keeps the alert from firing while it is dropped, for so many microseconds at most.
+    /// The id of a pending row that keeps the alert from firing while the alert is being dropped, and the most
+    /// microseconds for which that row has this effect.
     package static let (endingID, endingTime): (String, Int64) = ("ending", 60_000_000)
     /// Microseconds for which a resolved row stays.
     private static let keptTime: Int64 = 86_400_000_000

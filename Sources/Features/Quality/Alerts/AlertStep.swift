@@ -2,8 +2,12 @@ package import Dataflow
 package import SQL
 internal import Session
 
-/// Decides which rows one run of an alert changes in the alert's table. Nodes and test cases use the same code for
-/// this.
+/// Decides which problems of an alert begin to fire, go on firing, or are resolved. An alert is a user's query that
+/// runs at intervals, and each problem that it returns is a "finding". The alert's table has a row for each finding,
+/// which is `pending` until the finding has lasted long enough, then `firing`, and `resolved` once the finding is gone.
+///
+/// Given the stored rows and the findings of one run, this type lists the rows to write, resolve and delete. It also
+/// builds the SQL that gets the findings. It does no I/O, so ``AlertRun`` on a node and users' test cases share it.
 package struct AlertStep {
     /// A row of the table. Times are microseconds since 1970.
     package struct State {

@@ -4,8 +4,9 @@ internal import Log
 internal import SQL
 internal import Session
 
-/// The job that evaluates one alert again and again, with an ``AlertRun`` at each interval. It waits longer than the
-/// interval if the alert's query is costly.
+/// The background job that keeps one alert up to date. An alert is a user's query whose result rows are problems to
+/// report, so the query must run again and again. Each step evaluates it once with an ``AlertRun``, and then waits for
+/// the alert's interval, or longer if the query is costly.
 struct AlertWatch: Job {
     let sessions: Sessions
     let id: RelationID

@@ -4,8 +4,10 @@ internal import Log
 internal import SQL
 internal import Session
 
-// What happens to firing alerts when a change of the catalog drops an alert or its sinks. The sinks' targets must learn
-// that each firing is resolved, or they would show it for ever.
+// An alert is a query that watches for problems. It "fires" while a problem lasts, and sinks report each firing to an
+// outside system. If a user drops the alert or its sink meanwhile, that system never hears that the firing is resolved,
+// and shows it for ever. So before such a drop, `QualityFeature` calls this file, which blocks dropping only the sink
+// of a firing alert, and resolves the firings of an alert that is itself dropped.
 
 extension Sessions {
     /// How long to wait for the sinks. The limit allows for a sink of files, which writes every ten seconds.
@@ -32,8 +34,9 @@ extension Sessions {
         return effects
     }
 
-    /// Resolves the firings of the alerts that a change drops, and gives their sinks some time to tell that. A sink
-    /// that goes without its alert gets that time too, because firings may have been resolved a moment ago.
+    /// Resolves the firings of the alerts that a change drops, and gives their sinks some time to write the
+    /// resolutions. A sink that is dropped without its alert gets that time too, because firings may have been resolved
+    /// a moment ago.
     ///
     /// It never fails, because an alert must be able to go while its sinks or the log are in trouble.
     func endAlerts(of operations: [CatalogOperation], _ catalog: Catalog) async {

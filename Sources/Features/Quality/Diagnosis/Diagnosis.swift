@@ -33,7 +33,8 @@ package struct Cause {
 
 /// Finds what makes views and sinks late or large.
 ///
-/// All views wait for the same epochs. So whatever holds these up is found once, in whichever view it lies.
+/// All views advance together, in numbered steps called epochs, so one slow operator delays every view. The causes of
+/// slow epochs are therefore computed once, and reported for each late view.
 package struct Diagnosis {
     let survey: Survey
     private var text: OperatorText
@@ -42,7 +43,7 @@ package struct Diagnosis {
     /// The sinks that are late by themselves, for each view that they read.
     private var lateSinks: [RelationID: [Cause]] = [:]
 
-    /// A relation is late from so many microseconds on, or from its promise if that is shorter.
+    /// A relation counts as late from a delay of so many microseconds, or from its freshness target if that is shorter.
     private static let lateMin: Int64 = 1_000_000
 
     private var measures: Measures { survey.measures }
@@ -428,7 +429,7 @@ package struct Diagnosis {
             cause.advice = "Fix its target. Nothing is lost meanwhile."
             return cause
         }
-        // While batches follow each other, what the last one took holds for the next.
+        // While batches follow each other, the next batch is assumed to take as long as the last one.
         let last: Int64 = status.lag == 0 ? 0 : (flow.latency ?? 0) - (flow.slowest ?? 0)
         let (delay, limit): (Int64, Int64) = (max(status.lag ?? 0, last), Self.limit(of: sink))
         guard delay > limit, let definition = SinkDefinition(sink, survey.catalog.state) else {

@@ -56,8 +56,8 @@ extension Outage {
 
     private var sinks: [Relation] { stopped.filter { $0.kind == .sink && measures.connectors[$0.id] != nil } }
 
-    /// How many changes wait for a sink after some time. Those of one key cancel each other, so no more wait than its
-    /// input had and has.
+    /// Returns how many changes wait for a sink after `time` seconds. Changes of the same key cancel each other, so
+    /// their number is bounded by the rows that the sink's input had before the outage and has after it.
     private func changes(of sink: Relation, after time: Double) -> Double? {
         guard let rate: Double = survey.flow(sink.id).rowsIn else { return nil }
         let inputs: [Measures.Flow] = sink.dependencies.map(survey.flow)
@@ -107,7 +107,8 @@ extension Outage {
         ]
     }
 
-    /// State that waits for a watermark of the stopped tables stays, while the rows of other inputs go on.
+    /// The forecast for the views' memory. While a stopped table's watermark (its progress in event time) stands still,
+    /// operators cannot drop old state, but rows of their other inputs keep arriving.
     var growth: [Effect] {
         guard case .source = part else { return [] }
         let motions: [OperatorID: Impact] = motions
@@ -137,7 +138,7 @@ extension Outage {
         }
     }
 
-    /// The log keeps all records that a stopped view needs.
+    /// The forecast for the log's disk, which fills because the log keeps all records that a stopped view needs.
     var logDisk: [Effect] {
         guard case .view = part else { return [] }
         let topics: [(String, Double)] = survey.catalog.ordered.compactMap { table in

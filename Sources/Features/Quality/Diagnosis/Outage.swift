@@ -5,8 +5,12 @@ internal import Log
 internal import SQL
 internal import Session
 
-/// The forecast behind `EXPLAIN STOP`: what happens if a source, a view, a sink, a node or the log stops for a while.
-/// It extrapolates from the present rates. Its times are in seconds.
+/// The forecast behind `EXPLAIN STOP`, with which an operator asks what would happen if a source, a view, a sink's
+/// target, a node or the log stopped for a while, say for an hour of maintenance.
+///
+/// Nothing is really stopped. From the dataflow graph and the present rates, this type works out which relations
+/// freeze, which freshness targets ("promises") break, and whether the other nodes can take over a lost node's work.
+/// Outage+Buffers.swift adds the buffers that fill up, and the time to catch up. Times are in seconds.
 struct Outage {
     enum Part {
         case source(Relation)
@@ -30,7 +34,7 @@ struct Outage {
     let length: Double
     /// The tables that get no records, and the sinks whose targets are away.
     let stopped: [Relation]
-    /// Whether no epoch is committed.
+    /// Whether the whole pipeline stands still, as when the log or the only node stops.
     let isWhole: Bool
     /// How much each source's external system retains. Tables that share a source have a single entry.
     var upstreamRetentions: [(table: Relation, upstreamRetention: UpstreamRetention)] = []

@@ -2,8 +2,8 @@ internal import Coordination
 internal import Dataflow
 internal import SQL
 
-// The part of `EXPLAIN WHY` that reports failed rows. When a row's computation fails, the results that the row could
-// change are held back, which makes a view look late.
+// The part of `EXPLAIN WHY` (which tells a user why a view lags) that reports failed rows. When a row's computation
+// fails, as in a division by zero, the results that the row could change are held back, which makes a view look late.
 
 extension Survey {
     /// One cause for each relation whose failed rows hold back results of `relation`.

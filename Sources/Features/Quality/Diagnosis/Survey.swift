@@ -4,8 +4,10 @@ package import Dataflow
 package import SQL
 internal import Session
 
-/// The input of `EXPLAIN WHY` and `EXPLAIN STOP`: the cluster's measurements and the catalog at one moment. Its methods
-/// format names and errors, and hide those that the client has no right to see.
+/// The facts from which `EXPLAIN WHY` (why does a view lag?) and `EXPLAIN STOP` (what would an outage do?) work out
+/// their answers: the cluster's measurements and the catalog at one moment. Its methods look up an operator's load and
+/// the tables whose progress it waits for, and format names and errors, hiding those that the client has no right to
+/// see.
 package struct Survey {
     let measures: Measures
     let catalog: Catalog

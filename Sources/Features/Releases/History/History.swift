@@ -111,8 +111,8 @@ package struct History: Sendable {
         return names
     }
 
-    /// Gives the lines of each change to `take`, until that returns false. Returns the dispositions by the names before
-    /// the last change.
+    /// Passes the lines of each change to `take`, newest first, until `take` returns false. Returns what has become of
+    /// each object, keyed by its name before the oldest change that was read.
     private func read(backTo first: Int64, _ take: ([HistoryLine]) -> Bool) async throws(CoordinationError) -> [Name:
         Disposition]
     {

@@ -4,8 +4,13 @@ internal import Log
 package import SQL
 package import Session
 
-/// Selects earlier definitions from the history, so that they can be released again. Such a release behaves like that
-/// of a text without a file: it drops no relation, and each harmful effect needs consent.
+/// Lets a user go back to an earlier definition of a view, table or sink. Dataprism keeps a numbered history of all
+/// changes of definitions, with the SQL before and after each. This type selects definitions from that history, and
+/// turns them into the draft of a release, which is a deployment of SQL to the running pipeline. Such a release drops
+/// no relation, and each harmful effect needs the user's consent.
+///
+/// The file also parses the release options that concern the history: which change to restore, and the message and git
+/// commit to record.
 package struct PreviousDefinitions: Sendable {
     /// The number of the change in the history whose definitions are selected.
     var change: Int64?
@@ -120,7 +125,7 @@ package struct PreviousDefinitions: Sendable {
                 }
             }
         }
-        // A change lists what it drops with the readers first.
+        // The history lists dropped relations with the readers first, so the statements must be sorted by dependency.
         let order: [Int]
         do { order = try StatementOrder.of(statements) } catch { order = Array(statements.indices) }
         var draft: ReleaseDraft = try options.draft(order.map { statements[$0].text + ";\n" }.joined(), for: releaser)

@@ -3,11 +3,13 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-/// Translates an old definition from the history, so that it uses the names which its relations have now. Releasing an
-/// old definition again needs that if relations were renamed in between.
+/// Rewrites an old SQL definition so that it uses the names which its relations have now. A user may restore a view's
+/// definition from the history after a table that it reads was renamed, say from `orders` to `sales`. The old SQL still
+/// says `orders`, so ``PreviousDefinitions`` translates it with this type.
 ///
-/// The SQL is compiled for a catalog in which the relations have their former names again. The result gets the present
-/// names, and is printed. So the binder decides which words are names.
+/// Replacing words in the text could hit a column or an alias. So the SQL is compiled against a catalog in which the
+/// relations have their former names again. Then the relations are renamed in that catalog, and the definition is
+/// printed from it.
 struct PreviousNames {
     /// Today's catalog, but with the former names.
     let catalog: Catalog

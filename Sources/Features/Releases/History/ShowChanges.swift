@@ -3,8 +3,9 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-/// The statement `SHOW CHANGES`, which lists the newest lines of the history. Unlike a query of `dataprism.changes`, it
-/// reads no more of the history than it needs.
+/// The statement `SHOW CHANGES`, which lists who created, changed, renamed or dropped tables, views and other objects,
+/// newest first, with the SQL before and after. Unlike a query of the system table `dataprism.changes`, it reads no
+/// more of that history than it needs.
 struct ShowChanges: CustomStatement {
     static let form: String = "SHOW CHANGES [OF name] [AT change] [LIMIT n]"
     private let name: String?

@@ -4,8 +4,9 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-/// The statement `CREATE SINKS`, which creates a sink for each table and materialized view of a schema that has none
-/// yet. It works like ``CreateSources``.
+/// The statement `CREATE SINKS`, with which a user copies many tables to another system without writing a `CREATE SINK`
+/// for each. It creates, in one transaction, a sink for each table and materialized view of a schema whose name matches
+/// the patterns and that has no such sink yet.
 struct CreateSinks: CustomStatement {
     static let form: String =
         "CREATE SINKS [IN SCHEMA name] FOR 'pattern', … [EXCEPT 'pattern', …] WITH (connection = '…', table = '…*')"

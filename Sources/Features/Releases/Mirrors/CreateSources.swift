@@ -4,9 +4,10 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-/// The statement `CREATE SOURCES`, which creates a source for each table of a database that has none yet. The sources
-/// are created in one transaction, with the client's rights. A table that cannot be read is left out, until
-/// ``NewTables`` finds that it has become readable.
+/// The statement `CREATE SOURCES`, with which a user mirrors many tables of an external database without writing a
+/// `CREATE SOURCE` for each. It creates a source for each table whose name matches the patterns and that has no source
+/// yet, in one transaction and with the client's rights. A table that cannot be read is left out, until the background
+/// job ``NewTables`` finds that it has become readable.
 struct CreateSources: CustomStatement {
     static let form: String =
         "CREATE SOURCES [IN SCHEMA name] FOR 'pattern', … [EXCEPT 'pattern', …] WITH (connection = '…')"

@@ -6,11 +6,13 @@ internal import Glibc
 internal import SQL
 internal import Session
 
-/// The arguments of a `CREATE SOURCES` or `CREATE SINKS` statement: which tables it covers, and with which options.
-/// ``NewTables`` uses them to cover tables that appear later.
+/// A "family" is the set of sources or sinks that one `CREATE SOURCES` or `CREATE SINKS` statement creates, one for
+/// each table that matches patterns such as `'shop.*'`. This type holds that statement's patterns and options, and
+/// writes the `CREATE SOURCE` or `CREATE SINK` for a single table. The job ``NewTables`` uses it to cover tables that
+/// appear later.
 ///
-/// Each source or sink that the statement has created keeps this value in an option, so the family lasts as long as any
-/// of its members. This is a stored format.
+/// Each source or sink of the family keeps this value as JSON in an option, so the family lasts as long as any of its
+/// members. This is a stored format.
 struct Family: Sendable, Equatable, Codable {
     let schema: String
     private(set) var patterns: [String] = []

@@ -4,8 +4,10 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-/// The job that creates sources and sinks for the tables that appear in a database after `CREATE SOURCES`, as their
-/// ``Family`` says. It runs on the driver.
+/// The background job that keeps a mirrored database complete. `CREATE SOURCES` creates a source for each table of an
+/// external database that matches some patterns, and `CREATE SINKS` creates sinks for those sources. When someone later
+/// adds a matching table to that database, this job creates its source and sinks too. The existing sources and sinks
+/// store the patterns and options, as a ``Family``. The job runs on one node of the cluster.
 struct NewTables: Job {
     private let sessions: Sessions
     /// The last inspection of each family, by the id of the family's oldest source.
@@ -74,7 +76,8 @@ struct NewTables: Job {
         }
         let families: [Family] = sinks.filter { $0.relation.schemaName == schema && $0.relation.owner == source.owner }
             .compactMap { Family(of: $0.options) }
-        // A file's next release asks before a sink writes the new table. Without a file, CREATE SINKS has asked for it.
+        // If a deployed SQL file manages the source, that file's next release asks the user before a sink writes the
+        // new table. Without a file, the user's CREATE SINKS has already asked for such sinks.
         let needsConsent: Bool = catalog.releases.files.contains { file in
             catalog.relations(of: file.relations).contains { $0.id == source.id }
         }

@@ -4,8 +4,10 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-// Expands `CREATE SOURCES` and `CREATE SINKS`, which mirror many tables at once, into one statement for each table. The
-// sources or sinks that come from one such statement are called a family.
+// `CREATE SOURCES` and `CREATE SINKS` mirror all tables that match a pattern, and the sources or sinks that come from
+// one such statement are called a family. This file expands these statements into one `CREATE SOURCE` or `CREATE SINK`
+// for each table, and leaves out the tables that cannot be read. It serves both a `CREATE SOURCES` that a client runs
+// directly, and a release (a deployment of SQL text, parsed into a "draft") that contains such statements.
 
 extension Releaser {
     /// Returns the statements for the tables of a family that have no source in its schema, and can have one. `notes`

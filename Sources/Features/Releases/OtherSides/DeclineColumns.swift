@@ -4,8 +4,10 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-/// The statement `ALTER SOURCE name {DECLINE | FOLLOW} COLUMN`. It says which columns of the external table a source
-/// must not take, by changing the source's ``DeclinedColumns`` in place.
+/// The statement `ALTER SOURCE name {DECLINE | FOLLOW} COLUMN`. A source that mirrors a table of an external database
+/// can take over the columns that are added there, but a user may not want some of them, such as one with personal
+/// data. `DECLINE` lists columns that the source must not take, and `FOLLOW` removes them from that list. The list is
+/// an option of the source (``DeclinedColumns``), which is changed without rebuilding the source.
 struct DeclineColumns: CustomStatement {
     static let form: String = "ALTER SOURCE name {DECLINE | FOLLOW} COLUMN column, …"
     private let name: NameSyntax

@@ -4,8 +4,13 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-/// Asks the external systems that a draft's sources and sinks use whether they fit the draft. It uses the connections
-/// as they would be after the release, and acts with the rights of the release's client.
+/// Checks a deployment against the outside systems before it is applied. A release (a deployed change of the pipeline's
+/// SQL) may compile and still fail later, because a source's upstream table has other columns, or a sink's target does
+/// not fit. Given the release's parsed statements (its "draft"), this type asks those systems and returns the
+/// differences and obstacles.
+///
+/// It uses the connections as they would be after the release, and acts with the rights of the release's client. A
+/// system that does not answer is reported once, and not asked again.
 struct DraftProbe {
     let rights: Rights?
     /// The reasons why some relations were not compared.

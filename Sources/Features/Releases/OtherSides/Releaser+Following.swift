@@ -4,9 +4,11 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-// Lets a source follow a schema change in its external system, such as a new or dropped column. Harmless changes become
-// a release at once. Harmful ones wait until a user accepts their effects with `ALTER SOURCE … ACCEPT`, which is also
-// in this file.
+// When someone adds, drops or retypes a column of an external table that a source reads, the source's own columns must
+// change too. To "follow" such a change, Dataprism makes a release: it builds new versions of the source and its views,
+// and switches to them. This file decides which changes are harmless and can be released at once, and which must wait
+// because they have harmful effects, such as lost rows. The job `SchemaWatch` calls it. The file also has the statement
+// `ALTER SOURCE … ACCEPT`, with which a user accepts those effects.
 
 /// The decision about the schema changes in a source's external system: a release of the changes that the source may
 /// follow now, and the reasons why the others wait.
@@ -14,11 +16,12 @@ struct Following {
     /// The release of the changes that may be followed now, or nil if there are none.
     var draft: ReleaseDraft?
     var waiting: [SchemaChange] = []
-    /// The effects that nobody has accepted, and what no consent can mend.
+    /// The harmful effects of the waiting changes. `obstacles` has the problems that no consent can resolve.
     var effects: [ReleaseEffect] = []
     var obstacles: [String] = []
 
-    /// Lets changes wait whose release is refused for a reason that no consent can mend. Other errors are thrown again.
+    /// Makes `changes` wait, because their release is refused for a reason that no consent can resolve. Other errors
+    /// are thrown again.
     mutating func hold(_ changes: [SchemaChange], because error: SessionError) throws(SessionError) {
         guard error.isFinal, error.code != .insufficientPrivilege else { throw error }
         waiting += changes
@@ -87,7 +90,7 @@ extension Releaser {
         var seen: Set<String> = []
         for name in changes.map(\.column.name) where seen.insert(name).inserted {
             let own: [SchemaChange] = changes.filter { $0.column.name == name }
-            // A new column would have no values.
+            // While the source is stopped by a waiting change, a new column would get no values, so it waits too.
             if own[0].kind == .unreadable || own[0].kind == .added && result.waiting.contains(where: \.stopsTable) {
                 result.waiting += own
                 continue

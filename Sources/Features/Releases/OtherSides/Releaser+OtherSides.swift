@@ -4,8 +4,10 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-// Compares a pipeline file with the "other sides": the external tables that its sources read and its sinks write. A
-// mismatch then shows up as an effect of the release, before a connector fails on it.
+// Before a user's SQL file is deployed (a "release"), this file compares it with the "other sides": the external tables
+// that its sources read and its sinks write. A mismatch, such as a missing column, is added to the effects that the
+// user is shown and must accept, so that it surfaces before a connector fails on it. A source whose statement names no
+// columns is updated to fit its external table.
 
 extension Releaser {
     /// A running source, and how the schema in its external system differs from it.
@@ -171,7 +173,8 @@ extension TableSchema {
 }
 
 extension Relation {
-    /// A source goes on reading a column under its former name while the release that has renamed it is kept.
+    /// Returns the changes with the column names that this table has now. A source goes on reading a renamed column
+    /// under its former name for as long as the rename can be rolled back.
     func named(_ changes: [SchemaChange]) -> [SchemaChange] {
         changes.map { change in
             guard change.kind != .added, !columns.contains(where: { $0.name == change.column.name }) else {

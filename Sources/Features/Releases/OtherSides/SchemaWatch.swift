@@ -5,9 +5,13 @@ internal import Log
 internal import SQL
 internal import Session
 
-/// The job that follows changes of schemas in the external systems that sources read, such as a new column in a
-/// database. It runs on the driver, and releases the harmless changes by itself. For the other changes it keeps a
-/// blocked record, until a user decides.
+/// The background job that keeps sources in step with the external tables that they read. When someone adds, drops or
+/// retypes a column in the upstream database, or in a Kafka schema registry, the source's columns no longer match.
+///
+/// This job, which runs on one node of the cluster, collects such changes from the connectors and the registries. It
+/// applies a harmless change by itself, by starting a release: new versions of the source and its views are built and
+/// then switched to. For a harmful change, such as a dropped column, it only stores a blocked release, which `SHOW
+/// RELEASES` lists with advice for the user. It discards that entry once the change no longer waits.
 struct SchemaWatch: Job {
     private let releaser: Releaser
     /// The last inspection of each source, by topic.
@@ -19,7 +23,8 @@ struct SchemaWatch: Job {
     private struct Inspection {
         let changes: [SchemaChange]
         let began: ContinuousClock.Instant = .now
-        /// The catalog's version at the last verdict, and when the sinks' targets are looked at again.
+        /// The catalog's version when the changes were last judged, and when to judge them again even if the catalog
+        /// stays the same, since a sink's target may have changed.
         var verdict: (version: Int64, until: ContinuousClock.Instant)?
     }
 
@@ -50,7 +55,7 @@ struct SchemaWatch: Job {
             guard isRegistered || services.connectors.tellsChanges(schema) else { continue }
             let record: Release? = pending.firstIndex { $0.digest == topic }.map { pending.remove(at: $0) }
             if isRegistered, asksRegistries {
-                // The source itself says that its registry is down.
+                // The error can be ignored here, because the source itself reports that its registry is down.
                 do { known[topic] = try await releaser.changes(of: table, told: nil, catalog) } catch {
                     known[topic] = nil
                 }
@@ -79,20 +84,22 @@ struct SchemaWatch: Job {
         }
         if let orphan: Release = pending.first { return try await end(orphan, after: version) }
         let isBusy: Bool = looks.values.contains { $0.verdict == nil }
-        // Sources keep the changes among their positions.
+        // A source reports a schema change by storing it in the log, beside its read positions. So an append to the log
+        // wakes this job.
         return isBusy
             ? .after(Self.timeout)
             : .on(.log, after: .seconds(1), within: registered.isEmpty ? Wake.silenceMax : Self.registryInterval)
     }
 
-    /// Returns whether it has changed the catalog.
+    /// Starts a release for the changes that are harmless. If there are none, stores or updates the blocked release
+    /// that says why the changes wait. Returns whether the catalog has changed.
     private func follow(
         _ changes: [SchemaChange], of table: Relation, _ old: Release?, _ catalog: Catalog, _ version: Int64
     )
         async throws(SessionError) -> Bool
     {
         var following: Following = try await releaser.following(changes, of: table, catalog, accepted: nil)
-        // A release that fails would fail again, and builds all views each time.
+        // A release that has already failed is not tried again: it would fail again, after building all views.
         if let draft: ReleaseDraft = following.draft {
             let last: Release? = catalog.releases.all.last {
                 $0.source == draft.source && !$0.isPending && $0.number != old?.number

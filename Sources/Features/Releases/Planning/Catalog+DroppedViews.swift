@@ -1,9 +1,10 @@
 package import Dataflow
 package import SQL
 
-// Keeps the materialized views that a transaction drops until the views that it creates are running. The transaction's
-// change is rewritten as a release whose previous versions are the dropped views, so that `ROLLBACK RELEASE` can bring
-// them back if a new view fails.
+// A transaction may drop a materialized view and create a new one in its place. If the new view fails after the commit,
+// the old view's rows would be gone. So this file rewrites the transaction's catalog operations: the dropped views are
+// kept as inactive versions until the new views run. The change is recorded as a release (a deployed change that can be
+// undone), so that `ROLLBACK RELEASE` can bring the old views back.
 
 extension Release {
     /// The ``source`` of a release that only keeps the views which a transaction has dropped.
@@ -65,7 +66,7 @@ extension Catalog {
     /// Returns the dropped relations that can be kept as inactive versions: views whose inputs stay, and the tables
     /// under them. This catalog is the one after the change.
     ///
-    /// - Parameter former: the versions that are inactive for as long as the dropped views do.
+    /// - Parameter former: the versions that stay inactive for as long as the dropped views do.
     private func keepable(of dropped: [Relation], besides former: Set<RelationID>, _ operations: [CatalogOperation])
         -> [Relation]
     {

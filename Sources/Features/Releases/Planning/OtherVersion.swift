@@ -1,8 +1,13 @@
 package import Dataflow
 package import SQL
 
-/// Rebuilds the inactive versions of a release: the staged ones, or those kept for a rollback. Such versions are
-/// dropped when an amendment replaces records that they have read, and are then built again from their statements.
+/// Rebuilds the standby side of a release. A release is a deployed change of the pipeline's SQL, and has two versions
+/// of each changed relation: one serves queries, and the other is inactive, either staged before the switch or kept for
+/// a rollback after it. When a user corrects or erases records that the inactive versions have read, those versions are
+/// dropped.
+///
+/// ``ReleaseWorkflow`` then uses this type to create them again: `draft` gives the statements to compile, and
+/// `restoring` turns the compiled plan into operations on the catalog.
 package struct OtherVersion: Sendable {
     private let release: Release
     /// The versions to rebuild, in the order of their creation.

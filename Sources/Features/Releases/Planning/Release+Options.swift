@@ -1,8 +1,10 @@
 internal import Dataflow
 internal import SQL
 
-// Applies the options that a release changes in place, which means without building a new version of the relation. A
-// switch sets these options, and a rollback sets them back.
+// A release (a deployed change of the pipeline's SQL) normally builds a new version of each changed relation. But some
+// options touch no row, such as a table's `retention` or a sink's `interval`, and are changed "in place", on the
+// running relation. This file makes the catalog operations that set those options when the release takes effect, and
+// that set them back when it is rolled back.
 
 extension Release {
     /// Returns the operations that set the options to their new values, or to their old ones. Other options stay as

@@ -1,8 +1,10 @@
 internal import Dataflow
 internal import SQL
 
-// The part of a release's plan that concerns views which change "from now on". Such a view keeps its rows, and applies
-// its new definition only to the records after a point in the log, which is called its start.
+// An edited view is normally computed again from all records. A user can instead ask for a change "from now on": the
+// view keeps its rows, and its new definition applies only to the records after a point in the log, which is called a
+// "start". These helpers serve the planning of a release (a deployed change of the pipeline's SQL). They tell the
+// compiler whether a view gets a start, describe that start to the user, and list the views that get one.
 
 extension ReleaseDraft {
     func startTerms(for item: ReleaseChanges.Item, in release: Release) -> StartTerms {

@@ -1,8 +1,13 @@
 package import Dataflow
 package import SQL
 
-/// Compares a draft with the catalog, as the first step of a ``ReleasePlan``. It finds the relations that the draft
-/// adds, changes, renames and drops, and those that must be rebuilt because their input changes.
+/// Works out what a deployment changes. A user deploys SQL that says what should exist, as `CREATE` statements. That
+/// deployment is a "release", and its parsed statements are a "draft". As the first step of a ``ReleasePlan``, this
+/// type compares the draft with the catalog. It finds the relations that are added, changed, renamed or dropped, and
+/// those that must be rebuilt because their input changes.
+///
+/// To know what is dropped, it also finds the earlier release of the same SQL file. Renames are not written in the SQL,
+/// so it infers them from equal definitions and topics.
 struct ReleaseChanges {
     /// A relation that the release adds or touches.
     struct Item {
@@ -236,7 +241,8 @@ struct ReleaseChanges {
                 if let disposition: String = terms.disposition(of: old.name) { return disposition == new.name.text }
                 if gone.contains(where: { terms.disposition(of: $0.name) == new.name.text }) { return false }
                 if let topic: String = old.schema?.topic, new.topic == topic { return true }
-                // The name of such a table says what it reads.
+                // A Kafka table without the option `topic` reads the topic of its own name, so under another name it is
+                // another table.
                 if old.schema?.connector == "kafka", new.topic == nil { return false }
                 let hasRenamedInput: Bool = old.dependencies.contains { named[$0]?.name != old.writtenName(of: $0) }
                 return new.hasTree(of: old) || hasRenamedInput && new.defines(old, in: named)
@@ -305,7 +311,8 @@ struct ReleaseChanges {
 
     // MARK: Changes
 
-    /// All relations, each behind its inputs. The catalog's own order begins with what the open transaction has made.
+    /// All relations, each after its inputs. The catalog's own order does not serve, because it begins with the
+    /// relations that the open transaction has made.
     private var inputsFirst: [Relation] {
         var (order, seen): ([Relation], Set<RelationID>) = ([], [])
         func visit(_ id: RelationID) {
@@ -336,7 +343,8 @@ struct ReleaseChanges {
         var renewed: Set<RelationID> = []
         var options: [Int: [OptionChange]] = [:]
         let refiltered: Set<RelationID> = refiltered(named, dropped.union(draft.rebuilt))
-        // A developer's copy never holds up a project. The switch drops the copies that would have to follow.
+        // A developer's trial copy of a project never holds up the project's release, so its relations are left out.
+        // The switch drops those of them that would have to be rebuilt.
         let copies: Set<String> =
             draft.file == nil && draft.number == nil ? [] : catalog.copiedNames(besides: draft.file)
         for old in inputsFirst where old.inactive == nil && (places[old.id] != nil || !copies.contains(old.name)) {

@@ -1,8 +1,10 @@
 package import Dataflow
 package import SQL
 
-// Turns a project's draft into a developer's copy, in which changes can be tried on real data without affecting others.
-// The copy lies in one schema, reads the project's tables, and builds only the views that differ.
+// A developer wants to try changed SQL on production data without affecting anyone. For that, a project (a folder of a
+// pipeline's SQL) can be deployed as a "copy" into a schema of its own, such as `dev_ada`. This file rewrites the
+// project's parsed statements (a "draft") for that purpose. The copy reads the project's real tables, and builds only
+// the views that differ; each unchanged view becomes a plain view of the original.
 
 extension ReleaseDraft {
     /// Returns the draft of the copy. It leaves out what would reach others: sinks, alerts, expectations and rights.

@@ -1,8 +1,10 @@
 package import Dataflow
 package import SQL
 
-// Plans the recomputation of a view or sink after an upgrade of Dataprism has fixed a fault that affected its rows.
-// ``UpgradeCorrections`` and the statement `CORRECT` release these drafts.
+// When an upgrade of Dataprism fixes a bug (a "fault") that gave a view or a sink wrong rows, that relation must be
+// computed again. This file makes the request for the rebuild (a `ReleaseDraft`), which the job `UpgradeCorrections`
+// and the statement `CORRECT` run. It also tells whether the rebuild can be skipped, because the new software would
+// compute the relation in the same way.
 
 extension ReleaseDraft {
     /// Makes a draft that rebuilds a relation, and its readers, with the plan that this version of Dataprism gives it.

@@ -4,8 +4,10 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-// Plans a view again with the present statistics, and tells whether the plan differs from the running one. `REPLAN`
-// rebuilds the view with that plan, and `EXPLAIN WHY` uses it for its advice.
+// A view's query plan, such as its order of joins, is chosen when the view is created, and may become poor as the
+// tables grow. This file plans the view again with the present statistics, and tells whether the new plan differs from
+// the running one. `REPLAN` uses it to request a rebuild with that plan (a `ReleaseDraft`), and `EXPLAIN WHY` uses it
+// to decide whether to advise `REPLAN`.
 
 extension ReleaseDraft {
     /// Makes a draft that rebuilds `view` with the plan that it would get now.

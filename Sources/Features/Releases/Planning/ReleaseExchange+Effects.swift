@@ -1,8 +1,10 @@
 package import Dataflow
 package import SQL
 
-// Lists the effects of a release's switch or rollback for the user, such as dropped tables, renamed columns and sinks
-// that write everything again. A harmful effect is marked as blocked, and needs the user's consent.
+// Before a release (a deployed change of the pipeline's SQL) is switched to or rolled back, the user is shown its
+// "effects", such as a dropped table, a renamed column, or a sink that writes everything again. This file lists the
+// effects on relations and connections. Each has an id, such as `drop:orders`. A harmful effect is marked as blocked,
+// and stops the release until the user accepts that id.
 
 extension Release {
     /// Returns an effect for each new version that lacks results from deleted records. `catalog` must have both

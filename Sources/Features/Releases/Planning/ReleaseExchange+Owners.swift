@@ -2,8 +2,12 @@ internal import Coordination
 internal import Dataflow
 internal import SQL
 
-// Warns when a release would make a view unreadable for its owner. That can happen to a view that has changed "from now
-// on", which means that its new definition applies only to later records.
+// Warns when a release (a deployed change of the pipeline's SQL) would make a view unreadable, because the view's owner
+// lacks the right to read an input that the view gains.
+//
+// That can surprise users with a view that has changed "from now on", so that its new definition applies only to later
+// records. If such a view reads another materialized view, it may compute that view's rows itself, and so reads the
+// other view's tables although its own SQL does not name them.
 
 extension ReleaseExchange {
     /// Returns an effect for each such view whose owner may read all its inputs before this change, but not after it.

@@ -1,8 +1,10 @@
 package import Dataflow
 package import SQL
 
-/// Computes the change of the catalog that lets one version of a release serve in the place of the other: a switch to
-/// the new version, or a rollback to the old one.
+/// Computes the catalog operations that swap the two sides of a release. A release is a deployed change of the
+/// pipeline's SQL, whose new versions of relations are built beside the old ones. A "switch" gives the new versions the
+/// public names and makes the old ones inactive, and a "rollback" does the reverse. Sinks, connections, options, owners
+/// and indexes are carried along.
 ///
 /// Create it for a release and a catalog, and call `run`. That checks whether the exchange is still possible, and
 /// collects ``operations``. It changes nothing on the node: the ``Releaser`` reads the effects from the result, and
@@ -15,7 +17,8 @@ package struct ReleaseExchange: Sendable {
     /// The catalog with the operations so far applied.
     package private(set) var catalog: Catalog
     package let before: Catalog
-    /// The relations of developers' copies that go, because they read a version that stops serving.
+    /// The relations of developers' trial copies of the project that are dropped, because they read a version that
+    /// stops serving.
     private(set) var droppedCopies: [String] = []
     private let connectors: [ConnectorDescription]
 

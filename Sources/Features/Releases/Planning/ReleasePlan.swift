@@ -1,7 +1,10 @@
 package import Dataflow
 package import SQL
 
-/// A draft, compiled for one catalog: the new versions that a release will build, and the operations that create them.
+/// The compiled form of a release, which is a deployed change of the pipeline's SQL. A release builds new versions of
+/// the affected relations beside the running ones ("staging"), and then switches to them. From the user's parsed
+/// statements (a "draft"), this type compiles those versions in the order of their dependencies, and gives the catalog
+/// operations for staging and switching. ``Releaser`` uses it both to preview a release and to carry it out.
 ///
 /// ``ReleaseChanges`` says which relations are affected. Each new version is compiled under its final name, while the
 /// old version is still in the catalog under another name, so that the new version can share the old one's operators.
@@ -65,7 +68,7 @@ package struct ReleasePlan: Sendable {
         schema = after.free(
             schema: draft.schema ?? after.schema(for: draft.role), for: changes.items.map(\.name.text),
             release: release.number)
-        // The schema uses up a number.
+        // Creating the schema takes a number from the catalog, so it is applied before the versions are compiled.
         opening = isDirect ? [] : after.opening(schema: schema)
         for operation in opening { after.apply(operation) }
         for item in changes.items {
