@@ -1,16 +1,18 @@
 import Binary
 internal import Glibc
 
-// How a log is named and opened. `LogLocation` parses the setting `--log`, and opens the embedded log or the log in
-// Kafka. Both are a `StoredLog`, which adds the operations for administration to `EventLog`.
+// Dataprism keeps all records in its *log*, which is either a local SQLite file (the embedded log) or a set of Kafka
+// topics. The operator chooses with the setting `--log`. `LogLocation` parses that setting and opens the log. The
+// result is a `StoredLog`: a protocol that adds administration, such as listing and deleting unused topics, to the
+// reading and writing of `EventLog`.
 
 /// An ``EventLog`` in lasting storage, with the operations that administer its topics and writers.
 package protocol StoredLog: EventLog {
     /// Identifies this log. A log that was deleted and created again has another identity.
     func identity() async throws(LogError) -> String
 
-    /// A number that stays the same while no process appends to the control log. In Kafka, appends to `_dataprism.home`
-    /// change it too.
+    /// A number that stays the same while no process appends to the control log, the topic that records changes of the
+    /// pipeline and the cluster. In Kafka, appends to `_dataprism.home` change the number too.
     var controlStamp: Int64 { get }
 
     /// The topics that this log has made for tables, by name. Those of other systems and other logs are left out.
@@ -25,7 +27,8 @@ package protocol StoredLog: EventLog {
     /// Refuses new tables on these topics if the log's store would delete their records by itself.
     func checkKeepsRecords(topics names: [String]) async throws(LogError)
 
-    /// Takes a topic as it is now, whatever former tables have read under its name. No table may be reading it.
+    /// Forgets what former tables have read under this topic's name, so that a topic that was made again since is
+    /// accepted. No table may be reading the topic.
     func beginReading(topic name: String) async throws(LogError)
 
     /// From now on, the log treats a topic as if it had made it.
@@ -54,7 +57,8 @@ package protocol StoredLog: EventLog {
     /// The ids of the writers that the log keeps.
     func writers() async throws(LogError) -> [String]
 
-    /// No longer keeps these writers. One that still exists goes on, until a newer one is opened.
+    /// Deletes the log's entries for these writers. A writer that is still alive can go on appending, until a newer
+    /// writer with its id is opened.
     func forget(writers: [String]) async throws(LogError)
 }
 

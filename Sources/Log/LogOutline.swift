@@ -1,5 +1,6 @@
-/// The part of a log that a node reads at its start, before any records of users: the records of Dataprism's own
-/// topics, and the bounds of all partitions.
+/// A log's metadata in memory, without the users' records: the first and last offsets of all partitions, and the
+/// records of Dataprism's own bookkeeping topics. A starting node reads this part first. So backup commands use an
+/// outline to check whether a node could start on a log, without starting one.
 package struct LogOutline: Sendable {
     package var bounds: [TopicPartition: PartitionBounds] = [:]
     /// The records of Dataprism's own topics.
@@ -7,8 +8,8 @@ package struct LogOutline: Sendable {
 
     package init() {}
 
-    /// Reads a log of any kind, which nodes may be using. It takes the records of these topics, in this order, and
-    /// then all bounds.
+    /// Reads the outline of a log that nodes may be using. For each test in `isWanted`, in order, it reads the records
+    /// of the topics whose names pass the test. Then it reads the bounds of all partitions.
     package init(of log: any EventLog, reading isWanted: [(String) -> Bool]) async throws(LogError) {
         let partitions = try await log.topics().flatMap { topic in
             (0..<topic.configuration.partitions).map { TopicPartition(topic.name, $0) }

@@ -1,5 +1,6 @@
-/// A set of records in the compressed form that the embedded log stores. A large append keeps its parts in this form,
-/// in memory or elsewhere, until the whole append can be written.
+/// Records in compressed form. A very large append must be written all at once, but its records might not fit into
+/// memory while they arrive. So the append keeps its parts in this form, in memory or elsewhere, until it is complete.
+/// The compression is the one that the embedded (SQLite) log stores, and the parts can also be sent to another node.
 package struct PackedRecords: Sendable, Equatable, Codable {
     package typealias Load = @Sendable () throws(LogError) -> [UInt8]
 

@@ -11,7 +11,8 @@ package protocol ParsedForm: AnyObject, Sendable {
 /// A cache of the batches that this process has just committed, which keeps each until a reader takes it. The reader
 /// then need not read, check and decompress what was in memory a moment ago.
 ///
-/// Only an erasure changes a committed batch, and an erasure empties this cache on every node.
+/// Only an erasure, which removes records on a user's demand, changes a committed batch. An erasure empties this cache
+/// on every node.
 package final class RecentBatches: Sendable {
     private static let bytesMax: Int = 64 << 20
     /// After this many microseconds, an append may drop a batch. Its reader is probably in another process.
@@ -41,7 +42,7 @@ package final class RecentBatches: Sendable {
         var bytes: Int = 0
         var addedCount: Int = 0
         var sweptAt: Int64 = 0
-        /// How many backfills read each partition.
+        /// For each partition, how many backfills read it. A backfill replays the log to fill a new view.
         var followers: [TopicPartition: Int] = [:]
 
         mutating func removeTaken(where isMeant: (TopicPartition) -> Bool) {

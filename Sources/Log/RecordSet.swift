@@ -7,8 +7,9 @@ package struct RecordSet: Sendable, Equatable {
     package private(set) var bytes: [UInt8] = []
     /// For each record, the length of its key and of its value in bytes. −1 stands for none.
     package private(set) var lengths: [Lengths] = []
-    /// For each record, its place in its request, from 0. Empty if the request went to one partition, because offsets
-    /// then show the order.
+    /// For each record, its position among all records of the client's request, from 0. This keeps their order when a
+    /// request is spread over partitions. Empty if the request went to one partition, because offsets then show the
+    /// order.
     package private(set) var places: [Int32] = []
 
     package struct Lengths: Sendable, Equatable, BitwiseCopyable {
@@ -58,8 +59,8 @@ package struct RecordSet: Sendable, Equatable {
         lengths.append(Lengths(key: key.map { Int32($0.count) } ?? -1, value: value.map { Int32($0.count) } ?? -1))
     }
 
-    /// Appends all records of another set. If only one of the sets knows its records' places, those of the other are
-    /// consecutive: from 0 in this set, and after this set's last one in the other.
+    /// Appends all records of another set. If only one of the two sets has ``places``, the missing places are filled in
+    /// with consecutive numbers: from 0 for this set's records, or from behind this set's last place for the other's.
     package mutating func append(contentsOf other: RecordSet) {
         if !places.isEmpty || !other.places.isEmpty {
             if places.isEmpty { places = (0..<Int32(truncatingIfNeeded: count)).map { $0 } }

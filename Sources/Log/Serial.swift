@@ -1,11 +1,12 @@
 // The types for the numbers of epochs, generations and terms. All three are 64-bit counters; `Serial` gives each its
 // own type, so that the compiler refuses a mix-up.
 
-/// A numbered step of the whole cluster. It covers the records up to a frontier, and that frontier never changes.
+/// The number of one processing step of the whole cluster. The step covers the records up to a fixed offset in each
+/// partition.
 package typealias Epoch = Serial<SerialKind.Epoch>
-/// A numbered assignment of vnodes to workers.
+/// The number of one assignment of work to the cluster's workers. A new one begins when a node comes, goes or fails.
 package typealias Generation = Serial<SerialKind.Generation>
-/// The time of one coordinator, or of one writer of the epochs' topic.
+/// The number of one period in which the same node coordinates the cluster, or the same writer commits the epochs.
 package typealias Term = Serial<SerialKind.Term>
 
 package enum SerialKind {

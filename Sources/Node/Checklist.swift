@@ -2,8 +2,9 @@ internal import Commands
 internal import Coordination
 internal import Logging
 
-/// Watches for two omissions that an operator would otherwise notice only after a loss or a leak: no backup was made,
-/// or no user exists. Both are items of the checklist in docs/production.md.
+/// Warns of two omissions that an operator would otherwise notice only after a loss or a leak: no backup was ever made,
+/// or no user exists, so that anybody can connect. A background job looks for backups. The warnings appear in the
+/// node's status, its metrics and its log output. Both are items of the checklist in docs/production.md.
 final class Checklist: Sendable {
     private let runtime: NodeRuntime
     private let gate: Gate

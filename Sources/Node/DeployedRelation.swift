@@ -4,7 +4,8 @@ internal import Roles
 internal import SQL
 internal import Session
 
-/// A relation and the statement that created it, as `GET /admin/v1/pipeline` shows them.
+/// One table, view or sink of a running pipeline, with the SQL statement that created it and those that set its grants
+/// and owner. `GET /admin/v1/pipeline` answers with a list of these, so that a client can see what is deployed.
 struct DeployedRelation: Sendable, Equatable, Codable {
     var name: String
     /// The kind, as its CREATE statement names it: `TABLE`, `MATERIALIZED VIEW`, `VIEW` or `SINK`.

@@ -3,9 +3,10 @@ internal import Foundation
 internal import Logging
 internal import Plugins
 
-/// Finds Python functions that were edited since the last start but have kept their version. Views that call such a
-/// function may hold results of the old code, so the node warns or rebuilds them. The digests of the code are kept in
-/// `python.json` in the data directory.
+/// Views can call a user's Python functions, and each function declares a version. If the user edits a function and
+/// forgets to raise its version, the views still hold results of the old code. This type notices that at a node's
+/// start, so that the node can warn or rebuild the views. It compares digests of the loaded code with those of the last
+/// start, which it keeps in `python.json` in the data directory.
 struct EditedCode: Sendable {
     /// The keys of the edited functions.
     private(set) var keys: Set<String> = []

@@ -8,8 +8,9 @@ internal import Session
 internal import Subscriptions
 internal import Traces
 
-// The list of all features that are built into the `dataprism` binary. A feature adds its own SQL statements, such as
-// those for releases or roles, to the compiler and the sessions.
+// The list of all features that are built into the `dataprism` binary. A *feature* is a module that adds its own SQL
+// statements, such as `CREATE ROLE`, to the compiler and the sessions. The core modules do not import the features, so
+// the node passes this list to them.
 
 extension Features {
     /// The order matters: `CorrectionFeature` takes the forms of `ALTER TABLE` that PostgreSQL's grammar reads, so it

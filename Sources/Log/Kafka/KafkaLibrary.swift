@@ -1,8 +1,12 @@
 internal import CRdkafka
 internal import Glibc
 
-/// The librdkafka that this process has loaded. It may be newer than the headers of the build, so newer functions are
-/// found by their names.
+/// Dataprism talks to Kafka through the C library librdkafka, which is loaded when the process starts. The installed
+/// version may be older or newer than the headers of the build. So this type looks up the newer functions by name at
+/// run time, and each is nil if the loaded library lacks it.
+///
+/// The type also words the warning that an operator gets about an old library, and tunes `malloc` for the way in which
+/// librdkafka allocates records.
 package enum KafkaLibrary {
     /// A warning about what does not work with this version, with the remedy. It is nil if everything works.
     package static let shortcomings = shortcomings(of: rd_kafka_version(), String(cString: rd_kafka_version_str()))

@@ -1,4 +1,11 @@
-/// Checks that the brokers' settings cannot lose the log's records, and that the brokers allow all that the log needs.
+// Dataprism can keep its log, the durable store of all records, in a Kafka cluster that somebody else administers. A
+// setting such as `retention.ms` would silently delete a table's records there, and a missing permission would stop a
+// node later. This file has three checks against that:
+//
+// - `checkKeepsRecords` refuses a new table whose existing topic lets the brokers delete records.
+// - `dangers` returns warnings about risky settings of the topics that are in use, such as a single replica.
+// - `tryBrokers` tries the operations that the log needs on a temporary topic, and lists those that fail.
+
 extension KafkaLog {
     /// The settings by which brokers delete records.
     private static let retentionSettings: [String] = ["cleanup.policy", "retention.ms", "retention.bytes"]

@@ -1,7 +1,13 @@
 internal import Synchronization
 
-/// Lets a log in Kafka answer from memory. The log remembers the end offsets and the records of its own appends, so
-/// that an epoch usually need not ask the brokers for them. ``KafkaEndOffsets`` holds the state.
+// Dataprism processes its input in numbered steps, the epochs. Before each epoch it must know where every partition
+// ends, and then it reads the new records. Asking Kafka for both would add round trips to each epoch, although this
+// process has often just written those records itself.
+//
+// So this part of `KafkaLog` answers from memory. It notes the end offsets that it learns from its own commits, from
+// epochs and from polling the brokers, in `KafkaEndOffsets`. It puts the records of its own commits into the cache
+// `RecentBatches`. And it wakes the callers that wait for new records.
+
 extension KafkaLog {
     package var recentBatches: RecentBatches? { recent }
 
@@ -21,7 +27,7 @@ extension KafkaLog {
     package func note(ends: [TopicPartition: Int64]) {
         let isFollower: Bool = endOffsets.withLock { endOffsets in
             endOffsets.hasSeenEpoch = true
-            // Virtual topics, whose names have an `@`, are not in the log.
+            // A topic whose name has an `@` stands for an external table, whose records are not in the log.
             for (partition, end) in ends where !partition.topic.utf8.contains(UInt8(ascii: "@")) {
                 endOffsets.learn(end, of: partition)
             }
@@ -30,8 +36,9 @@ extension KafkaLog {
         if isFollower { tail.watchers.yield() }
     }
 
-    /// Returns those of the reported appends whose commits this node must ask the brokers for. A node that does not
-    /// drive the epochs learns of a source's appends from the next epoch instead.
+    /// Takes the ends of appends that writers have announced before their commits, and returns the ends for which this
+    /// node must poll the brokers. Only one node begins the epochs. The others learn of a source's appends from the
+    /// next epoch, and need not poll for them.
     func awaited(among appended: [TopicPartition: Int64]) -> [TopicPartition: Int64] {
         guard endOffsets.withLock({ $0.isFollower }) else { return appended }
         return appended.filter { !Self.isInput($0.key) && !$0.key.topic.hasPrefix(Self.ownPrefix + "position.") }
@@ -66,8 +73,8 @@ extension KafkaLog {
         tail.watchers.yield()
     }
 
-    /// Puts an append's records into the cache of recent batches, as a read would return them. Only the records of an
-    /// ordered append keep their places.
+    /// Puts an append's records into the cache of recent batches, as a read would return them. The records keep their
+    /// positions in their request (`places`) only if the append has `orderedAt`, because Kafka stores them only then.
     private func handOver(_ append: KafkaAppend, of partition: TopicPartition, at place: KafkaAppendOffsets) {
         guard place.runs.count == 1 else { return }
         let records: RecordSet = append.orderedAt == nil ? append.records.with(places: []) : append.records

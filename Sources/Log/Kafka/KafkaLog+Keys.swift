@@ -1,8 +1,14 @@
 internal import Synchronization
 
-/// Idempotent appends for a log in Kafka: a client's key makes sure that a repeated append is stored only once.
-/// ``KafkaKeys`` describes the protocol of claims and answers. A key counts until the brokers delete its records, after
-/// a day by the brokers' clocks.
+// A client that gets no answer sends its records again, and they must not be stored twice. So the client attaches an
+// idempotency key. This part of `KafkaLog` stores such keys, finds the answer that the first attempt got, and frees the
+// keys of a deleted topic.
+//
+// Kafka has no unique constraint. Instead, an append writes two more records in its transaction, both to the topic
+// `_dataprism.answers`: first a *claim* of the key, and at last the *answer* for the client. If two appends claim one
+// key, the claim with the lower offset wins. `KafkaKeys` is the index of the claims. A key counts until the brokers
+// delete its records, after a day by the brokers' clocks.
+
 extension KafkaLog {
     static let keyBytesMax = 128
     static var answers: TopicPartition { TopicPartition(keyTopic, 0) }
@@ -50,7 +56,8 @@ extension KafkaLog {
         try await tail.reach(keys, places[0].end)
     }
 
-    /// Checks the oldest known claims, until one has an answer or none are left.
+    /// Returns the answer of the committed append that had this key, or nil if there was none. It checks the key's
+    /// claims from the oldest on, and forgets each claim that has no answer.
     package func storedAnswer(topic: String, key: String) async throws(LogError) -> IdempotentAnswer? {
         let hashed = KafkaKeys.Key(topic: topic, key: key)
         try await tail.reach(kafka(Self.answers).topic, tail.seen.withLock { $0.keysBegin })

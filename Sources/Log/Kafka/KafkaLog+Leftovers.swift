@@ -1,5 +1,10 @@
-/// The Kafka log's part of cleaning up: it lists and deletes the topics that nobody needs any more. Other systems may
-/// have topics on the same brokers, so the ``KafkaRegister`` decides which topics belong to this log.
+// A dropped table can leave its topic behind in Kafka, where the topic takes up space. This part of `KafkaLog` lets the
+// clean-up list the topics of tables, estimate their sizes and delete them.
+//
+// Other systems may have topics on the same brokers, and their records must never be deleted. So a topic counts as this
+// log's only if it is in the *register* (`KafkaRegister`), the stored list of the topics that the log has made or
+// adopted. For a log that was created before Dataprism kept a register, this file also fills in that list.
+
 extension KafkaLog {
     package func tableTopics() async throws(LogError) -> [TopicDescription] { try await tableTopics(named: nil) }
 
@@ -11,7 +16,8 @@ extension KafkaLog {
             + "Choose another one with topic = '…', or hand it over with ADOPT TOPIC \"\(name)\""
     }
 
-    /// A topic is this log's if the register has its id.
+    /// Returns the topics of tables that belong to this log, or only the topic `wanted`. A topic belongs to the log if
+    /// the register has Kafka's id of that topic.
     func tableTopics(named wanted: String?) async throws(LogError) -> [TopicDescription] {
         let known: [String: String] = try await completeRegister()
         var own: [TopicDescription] = []

@@ -1,5 +1,8 @@
-/// Keeps two logs on the same Kafka brokers from sharing a topic when their prefixes overlap. For example, the Kafka
-/// topic `prod.eu.orders` is `eu.orders` to the log `prod`, and `orders` to the log `prod.eu`.
+// Several Dataprism installations can keep their logs on the same Kafka brokers, and each begins its topics' names with
+// a prefix of its own. But prefixes can overlap: the Kafka topic `prod.eu.orders` is `eu.orders` to the log `prod`, and
+// `orders` to the log `prod.eu`. This file keeps two logs from sharing a topic. It refuses a new log whose prefix
+// overlaps with another, and a new table whose topic may belong to another log.
+
 extension KafkaConsumer {
     /// The prefixes of the other logs that overlap with this one, in order. All end with a dot.
     func prefixes(overlapping prefix: String) async throws(LogError) -> [String] {

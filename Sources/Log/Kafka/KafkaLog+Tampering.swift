@@ -1,7 +1,13 @@
 internal import Synchronization
 
-/// Detects that somebody else has deleted, recreated or compacted a table's topic, in the cases where its offsets alone
-/// do not show that.
+// Dataprism computes views from the records in a table's Kafka topic, and relies on these never changing. But an
+// administrator of Kafka can delete the topic and create it again, or turn compaction on. The offsets may still look
+// valid then, and the views would silently be wrong.
+//
+// This part of `KafkaLog` turns both cases into errors. It compares Kafka's id of the topic with the id that was stored
+// in the log's list of topics (`KafkaRegister`) when tables began to read. And it checks the topic's `cleanup.policy`
+// when a read finds gaps.
+
 extension KafkaLog {
     /// How long a reader relies on a topic's `cleanup.policy`. By default, Kafka's cleaner looks for work every 15 seconds.
     private static let policyLifetime: Duration = .seconds(10)
@@ -13,8 +19,8 @@ extension KafkaLog {
         forget(name)
     }
 
-    /// Fails if others have deleted the topic and made it again since tables began to read it. The new records would have
-    /// offsets that epochs have covered already.
+    /// Fails if somebody has deleted the topic and made it again since tables began to read it. The new records would
+    /// have offsets that count as processed already.
     func checkIsSame(_ name: String) async throws(LogError) {
         guard !name.hasPrefix(Self.ownPrefix),
             let state: KafkaTopicState = try await metadataClient.state(of: prefix + name),

@@ -1,11 +1,13 @@
 internal import Synchronization
 
-/// The event log for several machines. Its topics are in a Kafka cluster, and their names begin with the log's prefix.
+/// The log, Dataprism's durable store of all records, as it is kept in Kafka so that nodes on several machines can
+/// share it. This class creates and deletes topics, reads and trims partitions, finds their ends, and opens writers.
+/// The names of all its topics begin with the log's prefix.
 ///
-/// Readers see only committed records. A writer's append is a transaction that includes all waiting appends. Four
-/// extra topics hold what Kafka does not keep by itself: ``AppendNotice`` says which offsets belong together,
-/// ``KafkaKeys`` which idempotency keys are in use, ``KafkaRegistrations`` which writer of an id is the newest,
-/// and ``KafkaRegister`` which topics the log has made.
+/// Readers see only committed records. A writer commits all its waiting appends in one transaction. Four extra topics
+/// hold what Kafka does not keep by itself: ``AppendNotice`` says which offsets belong to one append, so that no reader
+/// processes half an append; ``KafkaKeys`` says which idempotency keys are in use; ``KafkaRegistrations`` says which
+/// writer of an id is the newest; and ``KafkaRegister`` says which topics the log has made.
 package final class KafkaLog: EventLog {
     package struct Options: Sendable {
         /// Microseconds since 1970, to date the records of idempotency keys.
@@ -29,7 +31,8 @@ package final class KafkaLog: EventLog {
     let claims = KafkaClaims()
     /// Writes records that are not part of a transaction.
     let plain: KafkaPlainProducer
-    /// For the records of epochs. If their broker hangs, other writes go on.
+    /// The producer for the records that commit epochs, the pipeline's steps. It is separate, so that other writes go
+    /// on if the broker of that topic hangs.
     let epochs: KafkaPlainProducer
     /// The producer for the records of sinks' batches, which are written outside a transaction.
     let batches: KafkaPlainProducer
@@ -270,7 +273,7 @@ package final class KafkaLog: EventLog {
         try await unregister(name)
     }
 
-    /// Tells all users of the log that what they know of a topic is void.
+    /// Tells all processes that use the log to drop their cached facts about a topic.
     private func forgetEverywhere(_ name: String) async throws(LogError) {
         let notices = prefix + Self.noticeTopic
         let places = try await plain.append([
@@ -419,8 +422,8 @@ package final class KafkaLog: EventLog {
         }
     }
 
-    /// Returns ends that cut no append. Returns nil if one of the topics was deleted or made again meanwhile, because
-    /// the ends may then be those of the old topic.
+    /// Returns end offsets that lie in the middle of no append. Returns nil if one of the topics was deleted or made
+    /// again meanwhile, because the ends may then be those of the old topic.
     private func wholeEnds(_ partitions: [TopicPartition], in incarnations: [String: Int]) async throws(LogError)
         -> [TopicPartition: Int64]?
     {
@@ -443,7 +446,7 @@ package final class KafkaLog: EventLog {
         endOffsets.withLock { endOffsets in
             for (partition, end) in ends { ends[partition] = endOffsets.withoutMarker(end, of: partition, now: .now) }
         }
-        // Known ends cut nothing. Only the notices tell an empty topic from one that was made again.
+        // Ends that were returned before split no append. Only the notices tell an empty topic from a recreated one.
         let mayCut: Bool = isCut && (ends != before || ends.values.allSatisfy { $0 == 0 })
         if mayCut {
             // If these ends cover a part of an append, there is already a notice about the rest.
@@ -594,7 +597,8 @@ package final class KafkaLog: EventLog {
 
     /// Ends the transactions of these producers. Returns the records that delete their registrations.
     ///
-    /// - Parameter new: producers that get ready meanwhile. Each fence takes several round trips, and a recovery waits for all.
+    /// - Parameter new: producers that start meanwhile. Each fence takes several round trips, and a recovery waits for
+    ///   all.
     private func end(
         _ registrations: [KafkaRegistrations.Registration], of id: String, beginning new: [KafkaProducer] = []
     ) async throws(LogError) -> RecordSet {

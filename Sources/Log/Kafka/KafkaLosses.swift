@@ -1,9 +1,12 @@
 internal import CRdkafka
 internal import CXXHash
 
-// Detects that Kafka has lost records that a reader has already seen or still needs: they were deleted, a new leader
-// has dropped them, or the topic was made again. Offsets alone cannot show all of these, so the reader keeps a
-// fingerprint of its last record, the `KafkaSentinel`.
+// A source that reads a Kafka topic remembers its offsets, and later continues from them. Meanwhile Kafka may have lost
+// records: retention has deleted them, a new leader has dropped them, or somebody has made the topic again. The same
+// offset may then name another record, so offsets alone cannot show the loss.
+//
+// So the reader also keeps a fingerprint of its last record, the `KafkaSentinel`. `losses(of:id:at:)` compares the
+// saved positions and fingerprints with the brokers' records, and says what has happened to each partition.
 
 /// Identifies a record that was read from Kafka, so that a reader can later check whether records were lost. While this
 /// record is still there, so are all before it, unless they were deleted by age.
@@ -35,19 +38,19 @@ package struct KafkaSentinel: Sendable, Equatable {
 package struct KafkaReadPosition: Sendable, Equatable {
     /// The offset from which to read on.
     package var next: Int64
-    /// The last record below that, or a recent one.
+    /// The fingerprint of the last record below `next`, or of a recent record.
     package var sentinel: KafkaSentinel?
 
     package init(next: Int64, sentinel: KafkaSentinel? = nil) { (self.next, self.sentinel) = (next, sentinel) }
 }
 
-/// Why a partition cannot be read on from a place.
+/// Why a reader cannot continue in a partition from its saved position.
 package enum KafkaLoss: Sendable, Equatable {
     /// The records up to this offset were deleted.
     case deleted(earliest: Int64)
     /// The topic is another one of the same name.
     case madeAnew
-    /// The brokers have lost the records from this offset on. Others may have got their offsets.
+    /// The brokers have lost the records from this offset on. Newer records may have got the same offsets.
     case truncated(at: Int64)
     /// The topic was either recreated or has lost records, and it is not known which.
     case replaced
@@ -88,7 +91,7 @@ extension KafkaConsumer {
             let (earliest, end) = (starts[partition] ?? 0, ends[partition] ?? 0)
             var cut: Int64? = end < place.next ? end : nil
             if let sentinel = place.sentinel {
-                // Compaction may have deleted it.
+                // Compaction may have deleted the sentinel's record.
                 let there = found[partition].flatMap { $0.offset == sentinel.offset ? $0 : nil }
                 if there?.isSame(as: sentinel) != true {
                     if there != nil { cut = sentinel.offset }

@@ -3,15 +3,16 @@ internal import Glibc
 internal import Synchronization
 internal import Threads
 
-/// Appends to Kafka, idempotently and to all in-sync replicas. Its own thread writes all waiting appends together.
+/// Writes records to Kafka through librdkafka, for the log and for sinks. Callers await their appends, while the
+/// producer's own thread sends all waiting appends together, idempotently and to all in-sync replicas.
 ///
-/// With a transactional id, they form one transaction: readers see all of it or nothing, and every older producer with
-/// that id fails from then on. Without an id, each record is independent.
+/// With a transactional id, these appends form one transaction: readers see all of it or nothing, and every older
+/// producer with that id is *fenced*, which means that its appends fail. Without an id, each record is independent.
 ///
 /// After a transaction that was not committed, the producer cannot be used any more (``isSpent``), and waiting appends
-/// fail as `fenced`. Create a new one with an id of its own. There are two reasons. The end of a transaction may arrive
-/// late and would then hit the next one. And not every broker can tell a producer's later records from those that it
-/// gave up.
+/// fail as `fenced`. Create a new producer with an id of its own. There are two reasons. The request that ends a
+/// transaction may arrive late, and would then end the next transaction. And not every broker can tell a producer's
+/// later records from the records that the producer gave up.
 package final class KafkaProducer: Sendable {
     package let transactionalID: String?
     private let thread: LogThread<Job>
@@ -22,7 +23,7 @@ package final class KafkaProducer: Sendable {
 
     struct Job: Sendable {
         var appends: [KafkaAppend]
-        /// Further records for the same transaction. They depend on where the others are.
+        /// Returns further records for the same transaction, once the offsets of `appends` are known.
         var following: (@Sendable ([KafkaAppendOffsets]) throws(LogError) -> [KafkaAppend])?
         var finish: @Sendable (Result<[KafkaAppendOffsets], LogError>) -> Void
         var asked = ContinuousClock.now
@@ -87,7 +88,7 @@ package final class KafkaProducer: Sendable {
         try await append(appends, following: nil)
     }
 
-    /// The same, but the transaction is committed only once `isAllowed` gives true.
+    /// Appends like ``append(_:)``, but commits the transaction only once `isAllowed` gives true.
     package func append(_ appends: [KafkaAppend], if isAllowed: Task<Bool, Never>?) async throws(LogError)
         -> [KafkaAppendOffsets]
     {
@@ -149,7 +150,8 @@ private final class KafkaResult: Sendable {
     let value = Mutex<Result<[KafkaAppendOffsets], LogError>?>(nil)
 }
 
-/// What a producer's thread does.
+/// The work of a ``KafkaProducer``'s thread: it hands records to librdkafka, waits for the brokers' acknowledgements,
+/// and commits or aborts transactions.
 // SAFETY: `fence` is called before any append is; from then on the producer's thread alone uses it.
 final class KafkaTransactions: @unchecked Sendable {
     /// A broker ends the transaction of a missing producer after this time. Until then, readers cannot pass it.
@@ -306,7 +308,8 @@ final class KafkaTransactions: @unchecked Sendable {
         -> [KafkaAppendOffsets]
     {
         deliveries.begin(appends)
-        // librdkafka has one request of a partition under way, and spins while more records wait. So it gets them in rounds.
+        // librdkafka has only one request for a partition under way, and spins while more records wait. So the records
+        // are handed over in rounds of about one request.
         var rests = Array(repeating: Rest(), count: appends.count)
         var open = Array(appends.indices)
         var deadline = ContinuousClock.now + .milliseconds(Self.flushMilliseconds)
@@ -482,8 +485,8 @@ final class KafkaTransactions: @unchecked Sendable {
             client.pointer, RD_KAFKA_PURGE_F_QUEUE | RD_KAFKA_PURGE_F_INFLIGHT | RD_KAFKA_PURGE_F_NON_BLOCKING)
         rd_kafka_flush(client.pointer, Self.purgeMilliseconds)
         deliveries.giveUp()
-        // Their reports may still come, and the next append would take them for its own. Brokers would also miss their
-        // sequence numbers.
+        // The reports about the abandoned records may still come, and the next append would take them for its own.
+        // Brokers would also miss those records' sequence numbers. So this producer must not be used again.
         end = LogError(.busy, "Kafka: a producer has given up records that no broker took in time")
     }
 }

@@ -1,13 +1,17 @@
 internal import Synchronization
 
-// A faster way to append the small, frequent records of epochs and of sinks' batches to Kafka. Each such topic has a
-// single writer, so a record can be stored with one request and no transaction, while an outdated writer is still
-// fenced.
+// Each epoch, a numbered step of the pipeline, is committed by a small record in the log, and sinks store such records
+// for their batches. A Kafka transaction would take three requests for each record. This file stores the record with
+// one request and no transaction, which works because each of these topics has a single writer.
+//
+// Transactions also *fence* a writer that was replaced, so that it cannot append any more. Here the record's key does
+// that: it names the offset at which the writer expects the record. A record that lands at another offset is *void*,
+// and readers skip it.
 
 /// Records that only one writer appends, and that need no transaction: those of epochs, and of the batches of a sink.
 package enum QuickRecord {
-    /// The key of a record that may be stored without a transaction. Earlier releases must refuse its value, because
-    /// they neither fence such records nor pass over void ones.
+    /// The key of a record that may be stored without a transaction. Earlier versions of Dataprism must refuse the
+    /// record's value, because they neither fence such records nor skip void ones.
     package static var quickKey: [UInt8] { [UInt8(ascii: "@")] }
 
     static let epochs = TopicPartition("_dataprism.epochs", 0)
@@ -32,9 +36,9 @@ package enum QuickRecord {
 
 /// Stores a ``QuickRecord`` with one request, where a transaction takes three.
 ///
-/// Such a record names the offset right behind the writer's last one, and is void anywhere else. So a newer writer
-/// fences it by taking that offset. After any surprise, a transaction shows whether this writer is still the newest.
-/// See docs/decisions/0060-epochs-in-kafka.md.
+/// The record's key names the offset right behind the writer's last record, and the record is void anywhere else. So a
+/// newer writer fences this writer by taking that offset. After an error or an unexpected offset, a transaction shows
+/// whether this writer is still the newest. See docs/decisions/0060-epochs-in-kafka.md.
 final class KafkaQuickWriter: LogWriter {
     private let writer: KafkaWriter
     private let log: KafkaLog
@@ -53,7 +57,7 @@ final class KafkaQuickWriter: LogWriter {
             newest.key?.starts(with: QuickRecord.quickKey) == true
         else { return }
         // Two void records fence the older writer; one alone could be mistaken for the marker that ends a transaction.
-        // Their value stops earlier releases.
+        // Their value is one that earlier versions of Dataprism refuse to read.
         var void: RecordSet = RecordSet()
         for _ in 0..<2 { void.append(key: QuickRecord.key(at: -1), value: newest.value) }
         _ = try await send(void)

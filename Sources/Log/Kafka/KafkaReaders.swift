@@ -1,10 +1,13 @@
 internal import CRdkafka
 internal import Synchronization
 
-/// A pool of ``KafkaCursor``s for the readers of a log. A reader may ask for any offset. If a cursor is already at that
-/// offset, the read continues with it, and so uses what the cursor has fetched ahead.
+/// Lets callers read any Kafka partition from any offset, although librdkafka only streams a partition forward and
+/// fetches ahead. Starting a new stream for each read would be slow, so this class keeps a pool of open streams
+/// (``KafkaCursor``). If a cursor is already at the wanted offset, the read continues with that cursor, and uses the
+/// records that it has fetched ahead. Idle cursors are stopped.
 ///
-/// A consumer has one cursor for each partition, so several readers of a partition need several consumers.
+/// A consumer has one cursor for each partition, so several readers of a partition need several consumers. ``KafkaLog``
+/// and ``KafkaTopicReader`` each have such a pool.
 final class KafkaReaders: Sendable {
     private struct Position {
         var partition: TopicPartition
@@ -61,7 +64,8 @@ final class KafkaReaders: Sendable {
         let lease = try await borrow(partition, from: offset)
         var (progress, position) = (KafkaCursor.Progress.end, offset)
         do throws(LogError) {
-            // An end from before the last records arrived means nothing.
+            // The cursor may report an end of the partition that it found before the last records arrived. Read on
+            // then.
             while progress == .end && position == offset || progress == .markers && lease.cursor.isBehind {
                 progress = try await lease.cursor.take(bytesMax: max(1, bytesMax), atMost: timeout, each)
                 position = lease.cursor.position

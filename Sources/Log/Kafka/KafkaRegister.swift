@@ -1,7 +1,11 @@
 internal import Synchronization
 
-/// Records which Kafka topics a log has made, adopted or read. It holds the newest value for each key of a compacted
-/// topic, whose keys and values are texts. This is a stored format.
+/// The stored list of the Kafka topics that a log has made, adopted or read. The brokers may be shared with other
+/// systems, so the log needs this list to delete only its own topics, and to notice that somebody has recreated a topic
+/// under the same name. This file also has the functions with which ``KafkaLog`` reads and writes the list.
+///
+/// The list is a compacted topic with texts as keys and values, and the newest value of a key counts. This is a stored
+/// format.
 ///
 /// | key | value |
 /// | --- | --- |
@@ -66,7 +70,7 @@ extension KafkaLog {
     func willCreate(_ name: String) async throws(LogError) {
         if name.hasPrefix(Self.ownPrefix), register.withLock({ $0.values["moved " + name] }) == nil { return }
         guard try await metadataClient.partitionCounts(of: prefix + name).isEmpty else { return }
-        // One broker alone must not make a topic that is there lose its entry.
+        // One broker may wrongly deny that the topic exists. Check again before the topic's entry is removed.
         if try await registered()["moved " + name] != nil,
             try await metadataClient.partitionCount(of: prefix + name) != nil
         {

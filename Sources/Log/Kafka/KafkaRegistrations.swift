@@ -1,10 +1,12 @@
-/// Fences the writers of a log in Kafka: it tracks the producers of each writer's id, from the topic
-/// `_dataprism.writers`, so that only the newest writer of an id can append.
+/// When another node takes over a job, such as a source, it opens a writer with the same id. The old writer may still
+/// be alive, and must not append any more. This type is the index by which a log in Kafka decides which writer of an id
+/// is the newest. It is built from the topic `_dataprism.writers`.
 ///
-/// Each producer has its own transactional id, and a record here before it begins. A writer that registers ends the
-/// transactions of all that registered before it, and then deletes their records. Of two writers, the one that
-/// registered first is the older one. Kafka's own fences do not decide this, because they only know who came last. So
-/// if a writer needs another producer, it registers it with the offset of its own first registration.
+/// Each Kafka producer has its own transactional id, and writes a *registration* to that topic before it begins. A
+/// writer that registers ends the transactions of all producers that registered before it, and then deletes their
+/// registrations. Of two writers, the one that registered first is the older. Kafka's own fencing cannot decide this,
+/// because it only knows which producer came last, and an old writer may need a new producer. Such a writer registers
+/// the new producer with the offset of its own first registration.
 struct KafkaRegistrations: Sendable {
     struct Registration: Sendable, Equatable {
         var offset: Int64

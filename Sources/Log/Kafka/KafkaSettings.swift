@@ -1,7 +1,8 @@
 internal import CRdkafka
 internal import Glibc
 
-/// How to reach a Kafka cluster: its brokers, and properties of librdkafka.
+/// How to reach a Kafka cluster: its brokers, and the properties that the user gives for the client library librdkafka.
+/// The type checks those properties, reads secrets from variables and files, and builds each client's configuration.
 ///
 /// Properties may hold secrets, so no text about these settings shows a value.
 package struct KafkaSettings: Sendable, Hashable {

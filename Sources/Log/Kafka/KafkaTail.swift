@@ -2,12 +2,14 @@ internal import CRdkafka
 internal import Synchronization
 internal import Threads
 
-/// Follows the bookkeeping topics of a log in Kafka, on a thread of its own. From them it learns what all processes
-/// report: which offsets belong to one append, which idempotency keys are in use, which writers exist, and that there
-/// are new records.
+/// Several processes write to one log in Kafka, and each must know what the others do. So they report it in three
+/// bookkeeping topics: which offsets belong to one append, which idempotency keys are in use, and which writers exist.
+/// This class follows those topics on a thread of its own, like `tail -f`, and keeps their content in ``seen`` for
+/// ``KafkaLog``. A caller can wait until a topic has been read up to an offset.
 ///
-/// The tail also reads the records of open transactions. An append reports its ranges before it is committed, so a
-/// process that sees a part of the append knows where the rest is.
+/// The tail also reads the records of open transactions. An append reports its offsets in a *notice* before it is
+/// committed. So a process learns that new records are coming, and if it sees a part of an append, it knows where the
+/// rest is.
 // SAFETY: `queue` and `handles` are used by the thread alone after `start`; all else is behind the lock.
 final class KafkaTail: @unchecked Sendable {
     struct Seen {

@@ -1,7 +1,10 @@
 internal import CRdkafka
 internal import Synchronization
 
-/// Logs in to Amazon MSK, whose IAM takes a signed request as a token of OAUTHBEARER.
+/// Logs in to Amazon's managed Kafka (MSK) with an AWS identity. librdkafka does not know the mechanism `AWS_MSK_IAM`,
+/// but MSK accepts a signed AWS request as an OAuth token. So this type rewrites such a client's settings to
+/// `OAUTHBEARER`, and supplies a new token whenever librdkafka asks. The code that signs is installed with
+/// ``sign(with:)``.
 package enum KafkaTokens {
     /// Makes a token from the brokers' addresses, and the id and the secret of an AWS key. The id and the secret are
     /// empty for the node's own identity.

@@ -1,8 +1,9 @@
 internal import Glibc
 internal import Threads
 
-/// Reads a Kafka topic that is not part of the log, from any partition and offset, through a pool of cursors
-/// (``KafkaReaders``). Several readers may use it at a time.
+/// Reads a user's own Kafka topic, as against the topics in which Dataprism stores its log. Callers ask for any
+/// partition and offset, and several may do so at a time. The reads go through a pool of open cursors
+/// (``KafkaReaders``), and a background thread stops the cursors that nobody uses any more.
 package final class KafkaTopicReader: Sendable {
     private let topic: String
     private let readers: KafkaReaders

@@ -1,11 +1,12 @@
 internal import Synchronization
 
-/// Polls Kafka to find out when new appends can be read, and then wakes the log's watchers. It runs on the thread of
-/// ``KafkaTail``.
+/// A node wants to process new records as soon as another process has committed them to the log in Kafka. This class
+/// finds that moment by polling the partitions' end offsets, and then wakes the callers that wait for the log to
+/// change, the *watchers*. It runs on the thread of ``KafkaTail``, which reads the writers' reports.
 ///
-/// An append reports where its records are before it is committed. So the watch asks for the ends of those partitions
-/// until they are beyond the records. Other systems may also write to the log's topics without a report, so the watch
-/// checks all known partitions from time to time.
+/// A writer reports the offsets of its records before it commits them. The watch then asks for the ends of those
+/// partitions until the ends are beyond the records. Other systems may write to the log's topics without a report, so
+/// the watch also checks all known partitions from time to time.
 // SAFETY: the tail's thread alone calls it.
 final class KafkaWatch: @unchecked Sendable {
     private let metadataClient: KafkaConsumer
@@ -59,7 +60,8 @@ final class KafkaWatch: @unchecked Sendable {
 
             found.merge(ends) { $1 }
             awaited = awaited.filter { (ends[$0.key] ?? 0) < $0.value }
-            // Some partitions of an append are of no use without the others. But an open transaction may hold one back for long.
+            // The ends are passed on together, because a part of an append is of no use. But an open transaction may
+            // hold one partition back for long, so that wait is limited.
             if awaited.isEmpty || .now - awaitedSince > Self.shortest * 8 {
                 log?.noteFound(exchange(&found, with: [:]), last: &lastEnds)
             }

@@ -1,7 +1,12 @@
 internal import Synchronization
 
-/// Appends to a log in Kafka in transactions, as one fenced writer. A ``KafkaProducer`` cannot be used again after a
-/// transaction that was not committed, so the writer then creates another producer.
+/// Appends records to a log in Kafka, so that each append is stored completely or not at all. A writer has an id, and
+/// opening a newer writer with the same id *fences* this one: its appends fail from then on.
+///
+/// Appends that wait at the same time share one transaction, so one bad append aborts the others. A ``KafkaProducer``
+/// cannot be used again after an abort, so the writer creates another producer and retries the innocent appends. It
+/// also runs appends with the same idempotency key one after the other. The end of the file has the two helpers that
+/// append without a transaction.
 final class KafkaWriter: LogWriter {
     let id: String
     let epoch: Int64
@@ -139,8 +144,8 @@ final class KafkaWriter: LogWriter {
         return try await write(appends, idempotency: idempotency)
     }
 
-    /// Throws if an append with this key has been committed. The look-up also forgets the claims that aborted transactions have
-    /// left for the key. Such a claim would abort the next transaction that has the key.
+    /// Throws if an append with this key has been committed. The look-up also forgets the claims that aborted
+    /// transactions have left for the key. Such a claim would abort the next transaction that has the key.
     private func checkIsFree(_ idempotency: Idempotency) async throws(LogError) {
         guard try await log.storedAnswer(topic: idempotency.topic, key: idempotency.key) != nil else { return }
         throw LogError(.idempotencyConflict, "idempotency key \"\(idempotency.key)\" is in use")
@@ -166,7 +171,8 @@ final class KafkaWriter: LogWriter {
         let ends = log.highestEnds(appends.map(\.partition))
         let following: @Sendable ([KafkaAppendOffsets]) throws(LogError) -> [KafkaAppend] = {
             [log] (places) throws(LogError) in
-            // Nobody would ever read records below a known end.
+            // If the new records lie below a known end, the topic has lost records, and nobody would ever read the new
+            // ones.
             for (append, place) in zip(appends, places) where !place.runs.isEmpty {
                 try log.check(append.partition, endsAt: place.first, before: ends)
             }

@@ -1,13 +1,14 @@
 internal import CRdkafka
 
-/// The header by which a record in Kafka keeps its position in the order of its writer's appends.
+/// A Kafka header that lets readers restore the order in which a client sent its records, after the records were spread
+/// over several partitions.
 ///
 /// Brokers give each partition of an append a time of its own, and know nothing of a record's *place*, its position in
-/// the request that brought it. So the records of an append with a ``PartitionAppend/orderedAt`` carry that time and
-/// their places in this header. Readers use them as the append time and the place.
+/// the request that brought it. So if an append has a ``PartitionAppend/orderedAt``, each record carries that time and
+/// its place in this header. Readers use the header's time instead of the broker's.
 ///
-/// The value has the time in eight bytes, and then the place in four if the record has one. Both are little-endian. This is a
-/// stored format.
+/// The value has the time in eight bytes, and then the place in four if the record has one. Both are little-endian.
+/// This is a stored format.
 struct OrderHeader {
     static let name: String = "dp"
     /// The most bytes that the header adds to a record, including the lengths of its name and its value.

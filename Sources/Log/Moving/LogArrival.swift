@@ -1,5 +1,8 @@
-/// Writes the topics of a ``MovedLog`` when a log is moved or restored to Kafka. Nobody can open the new log before
-/// ``finish()`` has returned.
+/// Fills a new log in Kafka with the records of an existing log, when an operator moves that log to Kafka or restores a
+/// backup there. The caller adds each topic, and then calls ``finish()``. Nobody can open the new log before that.
+///
+/// Kafka would give the records new offsets and times. So they are written as ``RecordBundle``s, which contain the
+/// original ones, and ``MovedLog`` later unpacks the bundles for readers.
 package struct LogArrival: Sendable {
     private let kafka: KafkaLog
     private let head: MovedLog.Head

@@ -1,10 +1,13 @@
 internal import Synchronization
 
-/// A log that was moved or restored to Kafka. It wraps a ``KafkaLog``, and keeps the original log's offsets, times and
-/// identity, so that snapshots and tokens stay valid.
+/// An operator can move a log, Dataprism's store of all records, to Kafka, or restore a backup there. Snapshots and
+/// clients' tokens refer to the original log's offsets, times and identity, but Kafka chooses offsets and times itself.
+/// This class wraps the new ``KafkaLog``, and shows the original values to all callers.
 ///
-/// Kafka chooses offsets and times itself. So each partition begins with ``RecordBundle``s of the original's records, and the
-/// offsets behind these are shifted. See `docs/decisions/0106-moving-a-log.md`.
+/// Each partition begins with ``RecordBundle``s: Kafka records that each pack many original records with their offsets
+/// and times. Reads unpack these. Records that were appended after the move follow as usual, and their offsets are
+/// shifted by a constant. For example, if 3 bundles hold the offsets 0 to 999, Kafka's offset 3 is shown as 1000. See
+/// `docs/decisions/0106-moving-a-log.md`.
 final class MovedLog: StoredLog {
     struct Head: Sendable {
         let identity: String
@@ -24,7 +27,7 @@ final class MovedLog: StoredLog {
 
     private struct Known {
         var starts: [String: (incarnation: Int, all: [Start])] = [:]
-        /// The offsets of some bundles, by their own offsets in Kafka.
+        /// A cache of the original offsets that a bundle holds, by the bundle's offset in Kafka.
         var bundles: [TopicPartition: [Int64: Range<Int64>]] = [:]
     }
 
@@ -165,7 +168,8 @@ final class MovedLog: StoredLog {
         return try own.batches().first { $0.appendTime >= time }?.firstOffset ?? own.offsets.upperBound
     }
 
-    /// No node shows an epoch before it covers all bundles, so these may be cut anywhere.
+    /// Chooses where an epoch, one step of processing, ends in each partition. An epoch may end anywhere within the
+    /// bundles, because no node shows results before it has processed all of them.
     func cut(
         _ wanted: [TopicPartition: Int64], after previous: [TopicPartition: Int64], ends: [TopicPartition: Int64],
         limited: Set<TopicPartition>

@@ -4,8 +4,9 @@ internal import Foundation
 internal import Glibc
 internal import Logging
 
-/// The file with the token of the built-in user `admin`. The node reads the file for each log-in, so whoever can write
-/// the file can always get in.
+/// An operator needs a way into a node that demands log-ins, even if no user exists yet or all passwords are lost. That
+/// way is the token of the built-in user `admin`, which is kept in a file. This type creates the file, and checks a
+/// client's token against it. The file is read for each log-in, so whoever can write the file can always get in.
 struct AdminToken: Sendable {
     private static let bytesMin: Int = 16
 

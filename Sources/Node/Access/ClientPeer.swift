@@ -4,6 +4,10 @@ internal import NIOCore
 internal import NIOHTTP1
 internal import Synchronization
 
+// Before a node accepts a log-in, it must know where the request comes from, and whether a password could travel safely
+// on that way. Behind a reverse proxy, the socket does not tell. `ClientConnection` works these facts out from the
+// socket, the client's certificate and a trusted proxy's `X-Forwarded-*` headers. `ClientPeer` is the result.
+
 /// Where a request comes from: the client's address and certificate, and whether a secret may travel on its connection.
 struct ClientPeer: Sendable {
     /// The client's IP address.
@@ -16,8 +20,7 @@ struct ClientPeer: Sendable {
 
 /// What is known about the other end of one connection. It is worked out once.
 final class ClientConnection: Sendable {
-    /// What the node knows about the other end of one client connection. The facts are found once, and serve all
-    /// requests on that connection.
+    /// The connection whose request the present task is handling.
     @TaskLocal static var current: ClientConnection?
 
     /// The client that has last logged in on this connection.

@@ -8,7 +8,8 @@ internal import NIOCore
 internal import Session
 
 // Authentication. The `Gate` checks the token, password or certificate of each client on any port, and answers with an
-// `Admission`, which says who the client is and which rights it has.
+// `Admission`, which says who the client is and which rights it has. The checks use the *policy*: this node's view of
+// all users, roles and grants, which it reads from the cluster's shared control log.
 
 /// The result of a successful log-in. The client's connection keeps it, so that the next request needs no hash of a
 /// token or a password.
@@ -71,7 +72,8 @@ final class Gate: Sendable {
     static let heldReason: String =
         "this log-in is turned off, because the log was restored or copied and may have log-ins that were revoked since"
 
-    /// The log-ins that stay off until an operator resumes them.
+    /// The log-ins that stay off in a restored or copied log until an operator resumes them, because they may have been
+    /// revoked since the backup.
     let heldLogIns: Mutexed<HeldLogIns?> = Mutexed(nil)
     private let runtime: any AccessService
     private let use: RoleUse

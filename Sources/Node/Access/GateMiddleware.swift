@@ -4,7 +4,9 @@ internal import Hummingbird
 internal import NIOCore
 internal import Session
 
-/// Lets a request reach its route only if the client has logged in, and the route's rule allows it.
+/// Guards every HTTP route of a node. It has the ``Gate`` authenticate the client, and checks that the client has the
+/// right that the route's ``RouteRule`` demands. It then puts the client's identity into the request's context, where
+/// routes find it for their own checks. Administrative requests and their outcomes go to the audit log.
 struct GateMiddleware: RouterMiddleware {
     let gate: Gate
     let runtime: NodeRuntime
@@ -56,7 +58,8 @@ struct GateMiddleware: RouterMiddleware {
             guard StartMiddleware.open.contains(request.uri.path) else { throw Failure(await runtime.catchingUp) }
             return Admission(anyoneAt: context.peer)
         }
-        // Metrics are needed most when the log is down. So is the status, and an open node has no token for it.
+        // Metrics and the status are needed most when the log is down, so these routes accept the rights that the node
+        // has last read. On a node without log-ins, the operator has no admin token to use instead.
         let acceptsOldRights: Bool = rule == .monitor || rule == .nobody
         if try await gate.confirmOpen(acceptsOldRights: acceptsOldRights || rule == .operate && request.method == .get)
         {

@@ -4,7 +4,9 @@ internal import Commands
 internal import Coordination
 internal import Foundation
 
-/// A key of an identity provider (RFC 7517) or of an application, which checks the signatures of its tokens.
+/// A key that checks the signature of a JSON Web Token with which a client logs in. It is a public key that an identity
+/// provider publishes (RFC 7517), or the public key or shared secret of an application that signs its own tokens. This
+/// file converts such keys into the form that OpenSSL reads, and verifies signatures with OpenSSL.
 struct OpenIDKey: Sendable {
     /// A signature algorithm (RFC 7518). The algorithm `none` is not accepted.
     struct Algorithm: Sendable {

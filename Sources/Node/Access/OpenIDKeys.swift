@@ -8,9 +8,13 @@ internal import NIOCore
 internal import NIOHTTP1
 internal import NIOSSL
 
-/// The public keys with which one OpenID Connect issuer signs its tokens. They are fetched when a token needs them, but
-/// never more often than once in `pause`, whatever clients send. The addresses that the console's log-in needs are
-/// fetched with the keys.
+/// The node's client for one OpenID Connect provider (the issuer), through which users log in. It has two jobs.
+///
+/// It fetches and caches the public keys with which the issuer signs its tokens. The keys are fetched when a token
+/// needs them, but never more often than once in `pause`, whatever clients send.
+///
+/// It also serves log-ins to the web console: it learns the issuer's log-in address together with the keys, and
+/// exchanges the browser's authorization code for an ID token.
 actor OpenIDKeys {
     struct CodeFlow {
         let logInAddress: String

@@ -6,8 +6,9 @@ internal import Dataflow
 internal import Foundation
 internal import Log
 
-// Lists the files, environment variables and topics that hold the node's own data and secrets. `ProtectedLocations`
-// keeps sources and sinks away from them, so that SQL cannot read or overwrite them.
+// A user who may create sources and sinks could point one at the node's own files, and so read its TLS key or overwrite
+// its log. `ProtectedLocations` refuses that. This file tells it which files, environment variables and topics to
+// protect: those that the node's settings name, and those that SQL statements add while the node runs.
 
 extension ProtectedLocations {
     /// Variables that name a file with the node's own log-in to another service.

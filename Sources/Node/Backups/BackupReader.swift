@@ -5,6 +5,9 @@ internal import Coordination
 internal import Foundation
 internal import Log
 
+// The reading side of backups. `BackupReader` checks a backup and restores it. `NewLog` is the destination: the new
+// log, Dataprism's store of all records, which becomes visible only once it is complete.
+
 /// Reads one whole backup, and checks that a node would start on it. `verify --backup` only checks; a restore also
 /// writes the data to a ``NewLog``.
 struct BackupReader {
@@ -52,8 +55,8 @@ struct BackupReader {
     }
 }
 
-/// An embedded log and its snapshots while a restore or a bootstrap creates them. Unless the log is published, its
-/// folder is left empty.
+/// An embedded (SQLite) log and its snapshots while they are being created, from a backup or from a snapshot alone.
+/// Unless ``publish(_:_:)`` is called, the log's folder is left empty.
 final class NewLog {
     let log: LogCopy
     let snapshots: SnapshotStore

@@ -2,7 +2,9 @@ internal import Commands
 internal import Coordination
 internal import Foundation
 
-/// The report that a backup command prints, either as lines of text or as one JSON object.
+/// The report that a command prints after it has made, checked or restored a backup, as lines of text or as one JSON
+/// object. It tells the operator what the backup contains, which data it does not cover, and which sinks, sources and
+/// log-ins stay off after a restore.
 struct BackupReport {
     private let backup: Backup
     private var members: [(name: String, value: JSON)]

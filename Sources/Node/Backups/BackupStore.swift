@@ -3,8 +3,9 @@ internal import Commands
 internal import Foundation
 internal import Log
 
-// How backups are stored. A `Backup` is the manifest that lists the files of one backup, and a `BackupStore` reads and
-// writes all backups of one log in a folder or a bucket.
+// How `dataprism backup` stores its backups. A backup consists of the log, which has all records, and the snapshots,
+// which have the saved state of the views. A `Backup` is the manifest that lists the files of one backup. A
+// `BackupStore` reads, writes and prunes all backups of one log in a folder or a bucket.
 
 /// One backup: the files that make a log and its snapshots at one moment. This is a stored format.
 struct Backup: Codable {
@@ -18,7 +19,8 @@ struct Backup: Codable {
         var file: String { hash + ".records" }
     }
 
-    /// The version of the format. It is 2 if the backup has ``topics``, whose files an earlier release would delete.
+    /// The version of the format. It is 2 if the backup has ``topics``, whose files an earlier version of Dataprism
+    /// would delete.
     var format = 1
     var number: Int
     /// When the backup was made, in microseconds since 1970.

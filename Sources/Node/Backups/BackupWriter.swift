@@ -6,7 +6,9 @@ internal import Foundation
 internal import Log
 internal import Logging
 
-/// Makes one backup of a log and its snapshots in a ``BackupStore``. It copies only what the previous backup lacks.
+/// Does the work of `dataprism backup create`: it copies a log (all records) and its snapshots (the saved state of the
+/// views) into a ``BackupStore``, while nodes may be running. It copies only the files that the previous backup lacks.
+/// For a log in Kafka, the operator may leave the records out, because the brokers keep them.
 ///
 /// A command calls ``write(keeping:)``, and then ``note(_:)`` to tell the nodes. A backup is listed only after all its
 /// files are stored and a check has shown that a node would start on it.

@@ -4,8 +4,10 @@ internal import Connectors
 internal import Coordination
 internal import Log
 
-/// Copies an embedded log and its snapshots as they were at one moment, while nodes go on using them. ``LogSource``
-/// explains why that takes several rounds.
+/// Makes a consistent copy of an embedded (SQLite) log and its snapshots, for a backup or a move, while nodes go on
+/// using them. It notes what the log contains at one moment, and then copies those records and snapshot files. The
+/// nodes may delete some of them before they are copied. The capture then picks a newer moment, and copies only what is
+/// still missing.
 struct LogCapture {
     let cut: LogImage
     let check: StartCheck

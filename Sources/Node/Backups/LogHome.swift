@@ -5,11 +5,14 @@ internal import Coordination
 internal import Foundation
 internal import Log
 
-/// The facts that a log stores about itself: whether it is a copy or has moved, where its snapshots are, and which
-/// sinks, sources and log-ins must stay off. They keep a restored or copied log from interfering with its original,
-/// which may still run.
+/// An operator can restore or copy a log, Dataprism's store of all records, while the original is still in use. The
+/// nodes of the new log must then not write to the original's sinks, consume its replication slots or delete its
+/// snapshots. This record, which each log stores about itself, has the facts that prevent that: whether the log is a
+/// copy or has moved away, where its snapshots are, and which sinks, sources and log-ins are *held*, that is, kept off
+/// until an operator runs `dataprism backup resume`.
 ///
-/// The value is the last record of the topic `_dataprism.home`, as JSON. Earlier releases ignore that topic.
+/// The value is the last record of the topic `_dataprism.home`, as JSON. Earlier versions of Dataprism ignore that
+/// topic.
 struct LogHome: Codable, Equatable {
     /// What stays stopped in a restored or copied log until an operator resumes it.
     struct Held: Codable, Equatable {
@@ -18,9 +21,11 @@ struct LogHome: Codable, Equatable {
         /// The names of the held sinks and sources, by their positions in the order of creation.
         var sinks: [Int64: String]
         var sources: [Int64: String]
-        /// See ``ControlState/holdableTargets``.
+        /// The outside places that sinks write to, each with the names of its sinks. See
+        /// ``ControlState/holdableTargets``.
         var targets: [String: [String]]?
-        /// See ``ControlState/holdableCaptures``.
+        /// The replication slots and queues that sources consume, each with the names of its tables. See
+        /// ``ControlState/holdableCaptures``.
         var captures: [String: [String]]?
         var logIns: HeldLogIns?
         /// Set if the log was copied, and not restored.
@@ -40,7 +45,7 @@ struct LogHome: Codable, Equatable {
             var held: Held = earlier ?? Held(epoch: check.epoch, sinks: [:], sources: [:])
             guard kind != .moved else { return earlier }
             held.logIns = check.logIns
-            // A test restore runs no sink and no capture anyway.
+            // A test restore runs no sink, and consumes no slot or queue anyway.
             if kind != .drill {
                 held.epoch = check.epoch
                 held.sinks = check.sinks

@@ -6,10 +6,17 @@ internal import Foundation
 internal import Log
 internal import Logging
 
-/// Opens a log for a node, and finds out whether it is a copy.
+/// Opens the log, Dataprism's store of all records, for a starting node or a command, and decides where the log's
+/// snapshots (the saved state of the views) are kept.
 ///
-/// A copy gets its own folder below `--snapshots`, and copies its snapshots there. So the copy never writes or deletes
-/// a file of the original log, which may still run. Nor does the original delete a file of the copy.
+/// This needs care, because an operator may have copied the log's folder or restored a backup, while the original log
+/// is still in use. Both logs have the same identity, so their nodes would delete each other's snapshots and write to
+/// the same sinks. This type recognizes such a *copy*: by the file that a restore leaves (``CopyMarker``), by a log
+/// file that is not the one noted earlier, or by snapshots that are newer than the log.
+///
+/// On a copy's first start, it gives the copy its own folder below `--snapshots`, and copies the snapshots there.
+/// Unless the log has only moved, it also keeps sinks, some sources and log-ins off until an operator resumes them.
+/// These decisions are stored in the log itself, as a ``LogHome``.
 struct LogOpening {
     let log: any StoredLog
     private(set) var home = LogHome()
@@ -57,7 +64,8 @@ struct LogOpening {
         }
     }
 
-    /// Makes a copy that has just arrived in Kafka ready for its first node, and brings its snapshots from these places.
+    /// Prepares a log that was just moved or restored to Kafka for its first node, and copies its snapshots from
+    /// `sources`.
     init(_ log: any StoredLog, as kind: CopyMarker.Kind, from sources: [SnapshotStore], _ settings: NodeSettings)
         async throws
     {
@@ -103,7 +111,7 @@ struct LogOpening {
         return descriptor
     }
 
-    /// The place that `--snapshots` names. It is nil for a test restore, which must not touch that place.
+    /// The folder or bucket that `--snapshots` names. It is nil for a test restore, which must not touch those files.
     private var given: String? {
         settings.snapshots.flatMap { $0 == NodeSettings.noSnapshots || home.isDrill ? nil : SnapshotStore.absolute($0) }
     }
@@ -117,7 +125,7 @@ struct LogOpening {
     /// Reads ``home``, finds out whether the log is a new copy, and if so sets the copy up. `known` is nil for a
     /// command that runs no node.
     private mutating func settle(_ known: KnownLog?) async throws {
-        // A log in Kafka became a copy when it arrived.
+        // A log in Kafka needs no detection, because the command that moved or restored it has already set it up.
         guard let directory = settings.log.directory else {
             home = try await LogHome.read(log) ?? home
             if let place { await notePlace(place, home) }
@@ -128,11 +136,11 @@ struct LogOpening {
         let scratch = ScratchFolder(in: settings.data)
         let mark = CopyMarker(in: directory).flatMap { $0.token == home.mark ? nil : $0 }
         var kind = mark?.kind
-        // The original's own node goes on with the copy, as on a larger disk.
+        // If the node that used the original now starts on the copy, the log has only moved, say to a larger disk.
         if kind == .copied, known?.wasElsewhere(settings) == true { kind = .moved }
         if kind == nil, isAlone, try await isBehindItsSnapshots(scratch) { kind = .restored }
         if kind == nil, let stored, !stored.isOf(directory) { kind = .copied }
-        // Earlier releases did not note which log is the original. Only a node's data directory can tell.
+        // Earlier versions of Dataprism did not note which log is the original. Only a node's data directory can tell.
         if kind == nil, stored == nil {
             guard let known else { return }
             if !known.isAt(settings), isAlone, given != nil, try await !check().snapshots.isEmpty { kind = .moved }
@@ -162,7 +170,8 @@ struct LogOpening {
         }
     }
 
-    /// Notes where the snapshots are, for backups. A node that joins others may have been given a wrong place.
+    /// Records in the log where the snapshots are, so that backups find them. A node that joins running nodes may have
+    /// been given a wrong folder, so its folder is listed last.
     private mutating func notePlace(_ place: String, _ stored: LogHome?) async {
         if isAlone { home.places = [place] + home.places.filter { $0 != place }.prefix(Self.placesMax - 1) }
         if !home.places.contains(place) { home.places = home.places.prefix(Self.placesMax - 1) + [place] }
@@ -187,7 +196,7 @@ struct LogOpening {
         do {
             names = try await SnapshotStore.at(place, scratch).names()
         } catch is SnapshotError {
-            // The start itself says what is wrong with the place.
+            // The node's start will report what is wrong with the folder of snapshots.
             return false
         }
         guard let newest = names.compactMap({ SnapshotFile.Owner(file: $0)?.epoch }).max() else { return false }

@@ -4,8 +4,12 @@ internal import Connectors
 internal import Coordination
 internal import Log
 
-/// Creates a new log in Kafka, and fills it with the records of another log or of a backup. `dataprism log move` and
-/// restores to Kafka use it.
+/// Moves or restores a log, Dataprism's store of all records, to Kafka. It creates the new log, fills it with the
+/// records of another log or of a backup, and brings the snapshots along. `dataprism log move` and `dataprism backup
+/// restore` use it. For a move, it first checks that no node uses the old log, and at the end notes there that the log
+/// has moved, so that no node starts on it again.
+///
+/// The file also has `moment(after:)`, which finds a consistent set of offsets up to which a move or a backup copies.
 struct LogTransfer {
     /// The settings that the new log's nodes will have.
     private let settings: NodeSettings
@@ -28,8 +32,9 @@ struct LogTransfer {
         fill: @escaping (TopicPartition, (RecordBundle) async throws -> Void) async throws -> Void,
         last: () async throws -> Void = {}
     ) async throws {
-        // A log opens far fewer than a thousand writers a second. So writers' epochs that begin at the time in
-        // milliseconds are above all epochs of the original log, even if that log stays in use.
+        // Each writer of a log gets a number, its epoch, and the new log's numbers must be above the original's. A log
+        // opens far fewer than a thousand writers a second. So the time in milliseconds is high enough, even if the
+        // original log stays in use.
         let arrival = try await LogArrival(
             at: settings.log, identity: identity, firstEpoch: WallClock.microseconds / 1000)
         var told: ContinuousClock.Instant = .now

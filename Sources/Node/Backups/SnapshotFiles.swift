@@ -2,8 +2,10 @@ internal import Actors
 internal import Coordination
 internal import Log
 
-/// Finds the files of the snapshots that a log lists, and reads each file completely to check it. With a target, the
-/// files are also copied there. Backups, restores and `verify` use this type.
+/// A snapshot saves the state of all views in files, and the log only lists their names. Backups, restores and
+/// `dataprism verify` must know that these files exist and are intact. This type finds the files, reads each one
+/// completely to check it, and copies it to a target if there is one. It then says whether a node could start from
+/// them.
 ///
 /// Running nodes may delete files meanwhile. So the caller passes the log's current list in several rounds, and each
 /// round reads only the new files.
@@ -81,7 +83,8 @@ struct SnapshotFiles {
         }
         let new = problems.keys.filter { before[$0] == nil }
         if new.isEmpty { return true }
-        // Where snapshots come quickly, the oldest one may go in every round.
+        // If nodes write snapshots quickly, they may delete the oldest one in every round. So after a few rounds, only
+        // a failure of the newest snapshot causes another round.
         guard rounds > 2, !new.contains(check.snapshots.last?.epoch ?? 0) else { return false }
         for epoch in new { problems[epoch] = nil }
         return true

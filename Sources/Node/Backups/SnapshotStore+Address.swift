@@ -3,8 +3,8 @@ internal import Commands
 internal import Connectors
 internal import Foundation
 
-// Turns an address that a user has given, a folder or `s3://BUCKET/PREFIX`, into a `SnapshotStore`. So commands treat
-// folders and buckets alike.
+// Commands let the user name either a folder or `s3://BUCKET/PREFIX` as the location of snapshots and backups. This
+// file turns such an address into a `SnapshotStore`, which reads and writes files in both alike.
 
 extension SnapshotStore {
     /// Returns the store at `address`. The files of a bucket pass through the folder `scratch`.

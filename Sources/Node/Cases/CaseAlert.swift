@@ -6,8 +6,9 @@ internal import Reading
 internal import SQL
 internal import Session
 
-/// Evaluates an alert during one run of a test case. It writes the alert's table as a running node would, but by the
-/// case's clock.
+/// Lets users test their alerts with `dataprism test`. An alert is a query whose rows mean trouble. A running node
+/// evaluates that query regularly, and writes the pending, firing and resolved alerts into a table. A test has no such
+/// node, so this type produces the same records for that table, by the test's simulated clock. ``CaseRun`` calls it.
 struct CaseAlert {
     struct Plan: Sendable {
         let name: String

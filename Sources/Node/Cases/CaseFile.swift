@@ -2,8 +2,12 @@ internal import Commands
 internal import Dataflow
 internal import Foundation
 
-/// The parsed form of a `.test` file, which holds a pipeline's test cases for `dataprism test` (see docs/testing.md).
-/// Names and values are still text; ``CasePlan`` checks them against the pipeline.
+/// Users test their SQL pipelines with `dataprism test`, which reads test cases from `.test` files (see
+/// docs/testing.md). A case has steps such as `given orders` and `expect revenue`, each followed by a table of rows
+/// between `|` bars.
+///
+/// This type parses such a file, finds the pipeline that the file tests, and formats tables in the same syntax for
+/// `dataprism test record`. Names and values are still text; ``CasePlan`` checks them against the pipeline.
 struct CaseFile {
     /// A table between bars. Cells are nil for `NULL`, and missing if they are empty.
     struct Table {
@@ -18,7 +22,7 @@ struct CaseFile {
         let line: Int
         /// A time, a relation or a query.
         var subject: String
-        /// The file with the records, and the origin that sends them.
+        /// The file with the records, and the name of the source partition from which they are said to come.
         var path: String?
         var origin: String?
         var isEmpty: Bool = false

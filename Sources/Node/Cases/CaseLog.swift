@@ -1,8 +1,9 @@
 internal import Log
 internal import Synchronization
 
-/// The event log of a test case, in memory. Each topic has one partition. The case adds the records, and workers only
-/// read them.
+/// An in-memory stand-in for the event log, so that `dataprism test` can run a user's pipeline without SQLite or Kafka.
+/// The test case adds its input records here, and the workers that compute the views read them. Each topic has one
+/// partition. All other ways to change the log are refused.
 final class CaseLog: EventLog {
     private let batches: Mutex<[String: [RecordBatch]]> = Mutex([:])
     private static let refusal: LogError = LogError(.closed, "the log of a test case can only be read")

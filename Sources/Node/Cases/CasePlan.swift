@@ -11,8 +11,10 @@ internal import Session
 internal import Session
 internal import SystemTables
 
-/// A test case that is ready to run. It is made from a case of a ``CaseFile``, whose names and values are checked
-/// against the pipeline's catalog. ``CaseRun`` carries out its steps.
+/// One of a user's test cases for `dataprism test`, compiled so that it is ready to run. A ``CaseFile`` has the case as
+/// text. This type compiles the pipeline's SQL into a catalog, and checks the case's names and values against that
+/// catalog. It encodes the rows of each `given` step as log records, and turns each `expect` step into a query with its
+/// expected rows. ``CaseRun`` carries out the steps.
 struct CasePlan: Sendable {
     enum Step: Sendable {
         /// Sets the clock to this time, in microseconds since 1970.
@@ -38,7 +40,7 @@ struct CasePlan: Sendable {
     /// The alerts that the case's expectations depend on.
     private(set) var alerts: [CaseAlert.Plan] = []
 
-    /// Until a case sets the clock, it is the year 2100. So no record is too far ahead.
+    /// Until a case sets the clock, it is the year 2100. So no record is refused for a time too far in the future.
     static let firstClock: Int64 = 4_102_444_800_000_000
 
     var expectations: [Expectation] { steps.compactMap { if case .expect(let one) = $0 { one } else { nil } } }
@@ -46,7 +48,8 @@ struct CasePlan: Sendable {
     /// The relations that the case's expectations and alerts read.
     var scanned: Set<RelationID> { Set(expectations.flatMap(\.relations) + alerts.flatMap(\.relations)) }
 
-    /// Compiles a pipeline's relations into a catalog. Other statements, such as the rules of a release, are ignored.
+    /// Compiles a pipeline's tables, views and sinks into a catalog. Other statements, such as the rules that can block
+    /// a deployment, are ignored.
     static func catalog(of source: PipelineSource) throws(ConfigurationFailure) -> Catalog {
         let text: PipelineText = try ConfigurationFailure.of { try PipelineText(source, forTests: true) }
         // A project is also checked as a whole, so that CI finds a wrong rule or grant without a node.
@@ -66,7 +69,7 @@ struct CasePlan: Sendable {
                 {
                 case .create(let deployment, _): catalog.apply(deployment)
                 case .change(let operations, _): for operation in operations { catalog.apply(operation) }
-                // An expectation that excludes rows may come after the views that it changes.
+                // A data-quality rule (an SQL expectation) that excludes rows may come after the views that it changes.
                 case .action(let draft as ReleaseDraft):
                     let plan: ReleasePlan = try ReleasePlan(
                         draft, catalog, ConnectorRegistry.shared.descriptions, by: Release.Act(user: "", time: 0))

@@ -3,8 +3,10 @@ internal import Commands
 internal import Dataflow
 internal import Foundation
 
-/// Runs a test case in each ``CaseRun/Mode``, and holds the outcome: whether the case has passed, and if not, which
-/// rows differ. The first mode that fails ends the test.
+/// The outcome of one of a user's test cases in `dataprism test`. Creating a result runs the case three times
+/// (``CaseRun/Mode``): with all input in one batch, row by row, and with restarts. The first run whose rows differ from
+/// the expected rows ends the test, and the report lists the missing and extra rows. This type also writes results as
+/// JUnit XML.
 struct CaseResult {
     let name: String
     let path: String

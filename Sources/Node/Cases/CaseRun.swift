@@ -5,8 +5,9 @@ internal import Foundation
 internal import Log
 internal import SQL
 
-/// Runs a test case in one ``Mode``, and collects the actual rows at each of the case's expectations. ``CaseResult``
-/// compares them with the expected rows.
+/// Runs one of a user's test cases for `dataprism test`, once. It feeds the case's input records to the pipeline, moves
+/// the simulated clock, and collects the actual rows at each `expect` step. ``CaseResult`` compares them with the
+/// expected rows. The ``Mode`` says how the input is split up, which must not change the rows.
 struct CaseRun {
     /// How the records are fed to the workers. A pipeline must give the same rows in all modes.
     enum Mode: String, CaseIterable {
@@ -17,7 +18,8 @@ struct CaseRun {
 
     /// The actual rows at each expectation, in the columns that the expectation names.
     private(set) var found: [[[String?]]] = []
-    /// The dead letters of each relation whose dead letters the case does not look at: reason or code, and message.
+    /// The dead letters (refused records and failed rows) that no `expect` step reads, by relation. Each row has the
+    /// reason or code, and the message.
     private(set) var unexpected: [(name: String, columns: [String], rows: [[String?]])] = []
 
     /// Runs the case. `store` receives the snapshots of the restarts.
@@ -36,7 +38,8 @@ struct CaseRun {
     private mutating func run(_ plan: CasePlan, _ way: Mode, on workers: CaseWorkers, _ store: SnapshotStore)
         async throws
     {
-        // Whether there are records or a time that no epoch has seen.
+        // `hasRecords`: records were added that the workers have not processed. `isBehind`: the same, or the clock
+        // moved.
         var (hasRecords, isBehind): (Bool, Bool) = (false, true)
         var alerts: [CaseAlert] = plan.alerts.map(CaseAlert.init)
         for (place, step) in plan.steps.enumerated() {
@@ -69,8 +72,8 @@ struct CaseRun {
         await findUnexpected(plan, workers)
     }
 
-    /// Throws if the expectation reads a view that is held at its last good epoch. Which epoch that is depends on the
-    /// mode, so a case cannot expect the view's rows.
+    /// Throws if the `expect` step reads a view that is frozen at its last good state, because rows have failed or a
+    /// data-quality rule is violated. That state depends on the mode, so a case cannot expect the view's rows.
     private static func refuseHeldRows(of expectation: CasePlan.Expectation, _ plan: CasePlan, _ workers: CaseWorkers)
         async throws
     {

@@ -5,8 +5,10 @@ internal import Coordination
 internal import Dataflow
 internal import Log
 
-/// The workers that compute the views during one run of a test case. They replay a log that grows between the case's
-/// steps. No connector runs, and the clock moves only when the case sets it.
+/// A small in-process engine that computes a pipeline's views while `dataprism test` runs one test case. It uses the
+/// same worker threads and operators as a node, but they read an in-memory log to which ``CaseRun`` adds the case's
+/// input. No source or sink reaches another system, and the clock moves only when the case sets it. The engine can also
+/// simulate a restart from a snapshot.
 final class CaseWorkers {
     let log: CaseLog = CaseLog()
     /// The case's clock, in microseconds since 1970. A new time takes effect with the next step.

@@ -1,7 +1,8 @@
 internal import Dataflow
 
-/// Replaces real values by made-up ones when a test case is recorded. Equal values get the same replacement in all
-/// columns, so joins and groups still work.
+/// `dataprism test record` makes a test case from production records, which may contain personal data. For the columns
+/// that `--mask` names, this type replaces the real values by made-up ones. Equal values get the same replacement in
+/// all columns, so joins and groups still work.
 ///
 /// Values are numbered in the order in which they come. So nothing leads back to the real values, as a hash would.
 struct Masks {

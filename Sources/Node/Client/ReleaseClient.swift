@@ -7,8 +7,10 @@ internal import Releases
 internal import SQL
 internal import Session
 
-/// The HTTP client of `dataprism release`. It asks a node to take the steps of a release, which changes a running
-/// pipeline without downtime.
+/// The HTTP client behind `dataprism release`. A *release* deploys changed SQL to a running pipeline without downtime:
+/// the node builds the new views beside the old ones, and then switches to them. This client posts each step, such as
+/// `plan`, `stage` or `switch`, to the node. It also lists releases, prints the progress of a build, and points the
+/// node's errors at the user's SQL files.
 struct ReleaseClient: Sendable {
     let node: NodeClient
 

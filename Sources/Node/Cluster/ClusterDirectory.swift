@@ -1,8 +1,9 @@
 internal import Commands
 internal import Foundation
 
-/// The data directory of `dataprism cluster`. Its files show whether a `cluster up` runs there and which nodes were
-/// started, so that `cluster down` can find and stop them.
+/// `dataprism cluster up` runs several nodes on one machine, and `dataprism cluster down`, a separate process, must
+/// find and stop them, even if `cluster up` was killed. The two commands share a data directory. This type reads and
+/// writes the files there that show which processes run, and stops those processes.
 ///
 /// `cluster up` holds the lock on `cluster.lock` while it runs. `cluster.nodes` lists the names of its nodes, one per
 /// line, from before the first node starts until all have ended. The lock in a node's own data directory shows whether

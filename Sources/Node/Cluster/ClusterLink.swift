@@ -6,17 +6,18 @@ internal import Logging
 internal import NIOPosix
 internal import ServiceLifecycle
 
-/// Connects this node to the other nodes of its cluster. Remote calls, gossip and the exchange of rows share one
-/// transport.
+/// The network layer between this node and the other nodes of its cluster. It listens for them, contacts the nodes that
+/// `--join` names, and carries three kinds of traffic over one transport: remote calls, the gossip by which nodes
+/// notice failures, and the rows that nodes exchange.
 ///
-/// Pass its ``clusterContext(directory:http:workers:)`` to the node's runtime. The link starts to work with
-/// ``run(_:)``.
+/// The node's runtime knows nothing of sockets. It gets closures for all this from
+/// ``clusterContext(directory:http:workers:)``. ``run(_:)`` then starts the transport and the runtime.
 final class ClusterLink: Sendable {
     private struct State {
         var peers: PeerDirectory?
         var transport: ClusterTransport?
         var exchange: NodeExchange?
-        /// The incarnations that the control log lists.
+        /// The cluster's present members, as the shared control log lists them. A restarted node has a new id.
         var listed: Set<NodeID> = []
     }
 
@@ -82,7 +83,8 @@ final class ClusterLink: Sendable {
 
     private var unjoined: NodeID { NodeID(settings.name, PeerIdentity.noIncarnation) }
 
-    /// Takes over the nodes' addresses. From now on, calls to incarnations that are no longer listed fail.
+    /// Takes a new list of the cluster's members and their addresses. From now on, calls to members that are no longer
+    /// listed fail.
     private func locate(_ own: NodeID?, _ nodes: [NodeID: Endpoint], _ actors: ClusterActorSystem) {
         actors.setNode(own ?? unjoined)
         let gone = state.with { state in

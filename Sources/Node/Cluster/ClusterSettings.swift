@@ -13,7 +13,7 @@ struct ClusterSettings: Sendable {
     /// The nodes to contact first.
     var join: [Endpoint]
     var zone: String
-    /// How many vnodes the cluster must have. nil for any number.
+    /// Into how many fixed shares (vnodes) the cluster must divide its keys. nil accepts any number.
     var vnodes: Int?
     var secret: ClusterSecret?
     var secretFile: SecretFile?

@@ -4,8 +4,9 @@ internal import Foundation
 internal import Glibc
 internal import Logging
 
-/// The file with the cluster's secret. The node reads it again while it runs, so a secret can be replaced without a
-/// restart.
+/// The file with the shared secret by which the nodes of a cluster authenticate each other. The node reads the file
+/// again every few seconds, so an operator can replace the secret without a restart. The previous secret then stays
+/// valid for an hour, because the nodes' files do not all change at the same moment.
 struct SecretFile: Sendable {
     let path: String
 

@@ -6,7 +6,10 @@ internal import Foundation
 internal import Log
 internal import Logging
 
-/// `dataprism backup`, whose subcommands back up a log with its snapshots, and restore it.
+/// `dataprism backup`, which protects a cluster's data: its log (all records) and its snapshots (the saved state of the
+/// views). `create` makes a backup, `list` shows the backups, and `restore` makes a log from a backup, for real or as a
+/// test. After a restore, sinks, some sources and log-ins stay off, because the original cluster may still run and
+/// log-ins may have been revoked since. `resume` turns them on again.
 struct BackupCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "backup", abstract: "Backs up a log with its snapshots, and restores it.",

@@ -4,7 +4,9 @@ internal import Releases
 internal import SQL
 internal import Session
 
-/// `dataprism history`, which shows who has changed which definition, and can release an earlier definition again.
+/// `dataprism history`, the command-line view of how the SQL definitions of a running pipeline have changed. `list`
+/// shows who changed which table or view, and `show` prints one change as a diff. `restore` deploys an earlier
+/// definition again, as a *release*: the node builds that version beside the present one, and then switches to it.
 struct HistoryCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "history", abstract: "Shows who has changed which definition, and releases a former one again.",

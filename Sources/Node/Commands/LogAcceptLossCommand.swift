@@ -4,7 +4,9 @@ internal import Foundation
 internal import Log
 
 extension LogCommand {
-    /// `dataprism log accept-loss`, which repairs a damaged log by giving up the records that cannot be read.
+    /// `dataprism log accept-loss`. A node refuses to work with a local log whose records are missing or damaged, say
+    /// after a disk failure. An operator who has no backup runs this command to give up those records, so that the rest
+    /// can be read again. It prints what was lost.
     struct AcceptLoss: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "accept-loss", abstract: "Repairs a damaged log by giving up what cannot be read.",

@@ -5,7 +5,9 @@ internal import Foundation
 internal import Log
 internal import Reading
 
-/// `dataprism log`, whose subcommands read, append to and repair an event log.
+/// `dataprism log`, which lets an operator work directly on the event log, the store of all records, without a node.
+/// This file has the subcommands that list topics, print records and append records, and the options that all
+/// subcommands share. Those that repair, compact and move a log have their own files.
 struct LogCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "log", abstract: "Reads, appends to and repairs an event log.",

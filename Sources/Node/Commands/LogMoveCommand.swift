@@ -2,7 +2,8 @@ internal import ArgumentParser
 internal import Commands
 internal import Log
 
-// `dataprism log move`, which moves a stopped cluster's log to Kafka, or from one Kafka to another. `LogTransfer` does
+// `dataprism log move`, which copies a stopped cluster's log, the store of all its records, to Kafka. An operator needs
+// this to grow from a local SQLite log to several machines, or to change to another Kafka cluster. `LogTransfer` does
 // the copying.
 
 extension LogCommand {

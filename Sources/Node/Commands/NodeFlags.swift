@@ -5,7 +5,8 @@ internal import Foundation
 internal import Log
 
 /// The command-line flags of every command that runs a node. They are combined with the environment and the
-/// configuration file into ``NodeSettings``.
+/// configuration file into ``NodeSettings``. This file also has the flags for joining a cluster, and the checks and the
+/// report of `--check`, which validates the settings without starting a node.
 struct NodeFlags: ParsableArguments {
     @Option(help: ArgumentHelp("Where the node keeps its state (default: data).", valueName: "dir"))
     var data: String?

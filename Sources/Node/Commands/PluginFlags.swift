@@ -4,8 +4,9 @@ internal import Dataflow
 internal import Foundation
 internal import Plugins
 
-/// The flags that name plug-ins and set up their processes. All commands that run or compile a pipeline have them.
-/// Plug-ins are the only way in which users' code gets into a node.
+/// Users add their own code to a pipeline as plug-ins: Python files or shared libraries. These flags say where the
+/// plug-ins are, and set the limits of the processes that run them. This type also loads the plug-ins. All commands
+/// that run or compile a pipeline have the flags. Plug-ins are the only way in which users' code gets into a node.
 struct PluginFlags: ParsableArguments {
     @Option(
         help: ArgumentHelp("A folder of plug-ins (*.py, *.so), or one such file; may be repeated.", valueName: "dir"))

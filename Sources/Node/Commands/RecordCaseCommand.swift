@@ -5,7 +5,9 @@ internal import Dataflow
 internal import Foundation
 internal import SQL
 
-/// `dataprism test record`, which prints a test case that is made of a running node's records.
+/// `dataprism test record`, which writes a regression test from real data. It fetches recent records from a running
+/// node, replaces the values of sensitive columns, and runs the local pipeline files on these records. It then prints a
+/// test case with the records as `given` steps, and the resulting rows as `expect` steps.
 struct RecordCaseCommand: AsyncParsableCommand {
     static let configuration: CommandConfiguration = CommandConfiguration(
         commandName: "record", abstract: "Prints a case that is made of a running node's records.",
@@ -127,8 +129,9 @@ struct RecordCaseCommand: AsyncParsableCommand {
         }
     }
 
-    /// Sorts the rows by event time if any of them would be late in the test case, which has only one partition and no
-    /// amendments.
+    /// Sorts the rows by event time if any of them would otherwise be refused as late in the test case. The node may
+    /// have accepted such a row because it came in another partition, or by a later correction. A test case has
+    /// neither.
     private static func inTime(_ rows: [[String?]], of table: Relation) -> [[String?]] {
         guard let lateness: Int64 = table.schema?.eventTime?.lateness else { return rows }
         let times: [Double] = rows.map { $0[table.columns.count + 1].flatMap { Double($0) } ?? 0 }

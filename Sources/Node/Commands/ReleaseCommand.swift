@@ -4,7 +4,13 @@ internal import Releases
 internal import SQL
 internal import Session
 
-/// `dataprism release`, whose subcommands are the steps that change a running pipeline without downtime.
+/// `dataprism release`, which deploys changed SQL to a running pipeline without downtime. Such a deployment is a
+/// *release*. The node builds the new views beside the old ones (`stage`), the user compares their rows (`diff`), and
+/// then all readers move over (`switch`). The old views run on for a while, so that `rollback` is possible. `apply`
+/// stages and switches in one go.
+///
+/// The *gate* is the set of checks that can block a switch: the user's own rules, and harmful effects that the user has
+/// not accepted. The subcommands here only send these steps to a node through ``ReleaseClient``, and print the answers.
 struct ReleaseCommand: AsyncParsableCommand {
     static let configuration: CommandConfiguration = CommandConfiguration(
         commandName: "release", abstract: "Changes a running pipeline without downtime.",

@@ -6,8 +6,10 @@ internal import Dataflow
 internal import Log
 internal import Session
 
-// Formats a node's answers to `dataprism release` as lines for a terminal: the plan of a release, the differences
-// between the old and the new rows, the outcome of a step, and the list of releases.
+// Formats a node's answers to `dataprism release` as lines for a terminal. A *release* deploys changed SQL to a running
+// pipeline, by building the new views beside the old ones and then switching. There is one extension for each answer:
+// the plan with its estimated cost, the side effects that the user must accept, the differences between the old and the
+// new rows, the outcome of a step, and the list of releases.
 
 private func size(_ bytes: Int) -> String { bytes < 10 << 20 ? "\(bytes >> 10) kB" : "\(bytes >> 20) MB" }
 private func length(_ seconds: Double) -> String { seconds < 1 ? "< 1 s" : Display.age(Int64(min(seconds, 1e9) * 1e6)) }

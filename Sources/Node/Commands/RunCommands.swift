@@ -11,7 +11,8 @@ internal import SQL
 internal import Session
 
 // The three commands that run a node: `dataprism dev` for development, `dataprism node` for production, and `dataprism
-// run` for a job that ends. Each reads its settings, and starts a `NodeAssembly`.
+// run` for a job that ends. Each reads its settings, and starts a `NodeAssembly`, which puts the node's parts together.
+// `dev` and `run` then deploy the user's SQL files, and `run` prints a report when all input is processed.
 
 /// `dataprism dev`, which runs a project or an SQL file on one node, and shows its views.
 struct DevCommand: AsyncParsableCommand {
@@ -222,7 +223,8 @@ struct RunCommand: AsyncParsableCommand {
         guard isDone.with({ $0 }) else { throw CommandFailure("the job was ended before it was done; run it again") }
     }
 
-    /// Waits until no row waits for a recorded function. Returns whether the pipeline has one.
+    /// Waits until no row waits for the answer of a recorded function, which calls an outside model or service. Returns
+    /// whether the pipeline has such a function.
     private static func awaitAnswers(_ assembly: NodeAssembly) async throws -> Bool {
         var due: ContinuousClock.Instant = .now + .seconds(5)
         while case let count = try await assembly.sessions.waitingRows(), count > 0 {

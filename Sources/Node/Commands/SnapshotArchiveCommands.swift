@@ -11,8 +11,10 @@ internal import Logging
 internal import NIOCore
 internal import NIOHTTP1
 
-// `dataprism snapshot export` and `dataprism snapshot import`, which copy a snapshot into a single file and bring it
-// back to its log.
+// `dataprism snapshot export` and `dataprism snapshot import`. A snapshot is the saved state of all views, in many
+// files. `export` downloads a snapshot from a node as a single file, which an operator can keep elsewhere. `import`
+// brings it back to the cluster that made it, say after the snapshot folder was lost: through a running node, or with
+// `--offline` if no node can start.
 
 extension SnapshotCommand {
     /// A node checks all files before it answers, and may have to move them from or to a bucket.

@@ -7,8 +7,9 @@ internal import Foundation
 internal import Log
 
 extension SnapshotCommand {
-    /// `dataprism snapshot bootstrap`, which creates a new log from a snapshot alone. It is the last resort if the old
-    /// log is lost and has no backup.
+    /// `dataprism snapshot bootstrap`, the last resort if the log, the store of all records, is lost and has no backup.
+    /// A snapshot still has the pipeline's definitions and the state of its views. The command finds the newest intact
+    /// snapshot, creates a new log on which nodes can start from that snapshot, and prints what is gone for good.
     struct Bootstrap: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "bootstrap", abstract: "Bootstraps a new log from a snapshot, if the old log is lost.",

@@ -4,8 +4,10 @@ internal import Commands
 internal import Foundation
 internal import Log
 
-/// `dataprism standby`, which keeps copies of the backups and the archive in another region, and can make a cluster of
-/// them.
+/// `dataprism standby`, which prepares for the loss of a whole region. A *standby* is a folder or bucket in another
+/// region. `follow` keeps copying the newest backup there, and the archive, which has the tables' old records as
+/// Parquet files. After a disaster, `promote` restores that backup as a new cluster's log, and stops the old cluster's
+/// nodes if their log can still be reached.
 struct StandbyCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "standby",

@@ -5,7 +5,9 @@ internal import Commands
 internal import Dataflow
 internal import Foundation
 
-/// `dataprism test`, which runs a pipeline's test cases in this process, without a server.
+/// `dataprism test`, with which users test their SQL pipelines in this process, without a server. A test case gives
+/// input rows and the rows that views must then have. The command finds the `.test` files, runs their cases, and prints
+/// the results, optionally also as JUnit XML.
 struct TestCommand: AsyncParsableCommand {
     static let configuration: CommandConfiguration = CommandConfiguration(
         commandName: "test", abstract: "Runs test cases. It needs no server.",

@@ -4,7 +4,10 @@ internal import Connectors
 internal import Coordination
 internal import Log
 
-/// The checks of stored data: `verify --backup`, `verify --snapshot` and `verify --log`.
+// The forms of `dataprism verify` with which an operator finds damage in stored data before that data is needed.
+// `--backup` reads a whole backup, `--snapshot` has a node check one snapshot (the saved state of the views), and
+// `--log` reads all records of a local log together with its snapshots.
+
 extension VerifyCommand {
     /// Reads all of a backup, and fails if a part is missing or damaged. The check needs no node.
     func verifyBackup(in place: String) async throws {

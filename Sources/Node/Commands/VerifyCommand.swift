@@ -7,7 +7,12 @@ internal import Log
 internal import NIOCore
 internal import SQL
 
-/// `dataprism verify`, which checks views and sinks, a log, a snapshot or a backup.
+/// `dataprism verify`, with which an operator checks that results are right. By default, a running node computes views
+/// again from their input and compares them with the rows that it serves, and compares sources and sinks with the
+/// outside systems that they mirror. This file sends that request, and prints the progress and the differing rows.
+///
+/// With `--log`, `--snapshot` or `--backup`, the command looks for damage in stored files instead. Those checks are in
+/// `VerifyCommand+Stored.swift`.
 struct VerifyCommand: AsyncParsableCommand {
     static let configuration: CommandConfiguration = CommandConfiguration(
         commandName: "verify", abstract: "Checks views and sinks, a log, a snapshot or a backup.",

@@ -5,8 +5,10 @@ internal import Foundation
 internal import Glibc
 internal import Logging
 
-/// The settings `--state-memory` and `--state-disk`: how much of the operators' state stays in memory, and how much
-/// more may go to disk. With them, a node can keep more state than its memory holds.
+/// Joins and aggregations keep state that can outgrow a node's memory, so the node moves a part of it to files. This
+/// type holds the two settings for that, `--state-memory` and `--state-disk`: how much state stays in memory, and how
+/// much may go to disk. It checks them, and sets up the files when the node starts. If such a file later cannot be
+/// read, the handler that is installed here ends the process.
 struct StateLimit: Sendable, Equatable {
     let memory: Int
     /// How many bytes of state may go to disk. nil stands for half of the space that is free at the start.

@@ -7,7 +7,9 @@ internal import Log
 internal import SQL
 internal import Session
 
-/// Shows what a running node does. On a terminal it redraws one screen, and otherwise it prints lines.
+/// The standard output of `dataprism dev` and `dataprism node`: the progress of the start, and then the throughput,
+/// refused records and stopped sources. On a terminal it redraws one screen each second, which also has the views and
+/// sample rows. Otherwise it prints lines of text or JSON.
 struct NodeDisplay: Sendable {
     let json: Bool
     let settings: NodeSettings
@@ -97,7 +99,8 @@ struct NodeDisplay: Sendable {
     /// Seconds between the status lines of a node without a terminal.
     private static let pace = 10
 
-    /// Prints refused records, sources that wait or have stopped, and notes about records. If `isDue`, it also prints the node's status.
+    /// Prints refused records, sources that wait or have stopped, and notes about records. If `isDue`, it also prints
+    /// the node's status.
     private mutating func tell(_ assembly: NodeAssembly, isDue: Bool) async {
         let status = isWatching ? await assembly.runtime.status() : await assembly.runtime.briefNodeStatus()
         if isWatching, !json {

@@ -5,8 +5,9 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-/// Counts the records that a table has refused, and keeps the first of them. Commands show it, so that users do not
-/// take the accepted records for all records.
+/// A table refuses records that are malformed, late or dated too far ahead, and its views then lack them. So that a
+/// user notices this, the commands that run a node print a summary for each such table. This type is that summary: the
+/// counts, and the first refused record as an example, as text or JSON.
 struct Refusal: Sendable {
     let table: String
     let counters: SourceCounters
@@ -72,8 +73,8 @@ struct Refusal: Sendable {
             "\(table): \(Display.count(refused)) of \(Display.count(counters.read)) records refused: \(parts.joined(separator: ", "))"
     }
 
-    /// The same refusal without the record and the message, which may quote the record. This is for output that is
-    /// kept, where no erasure could reach the data.
+    /// The same summary without the record and the message, which may quote the record. This is for output that ends up
+    /// in log files, from which Dataprism could not erase personal data later.
     var withoutValues: Refusal {
         Refusal(
             table: table, counters: counters, first: first.map { First(code: $0.code, message: $0.code, record: "") })

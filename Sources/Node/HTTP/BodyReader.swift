@@ -5,7 +5,8 @@ internal import Dataflow
 internal import Hummingbird
 internal import NIOCore
 
-/// Reads and decompresses a request's body. It stops at a size limit and at a time limit.
+/// Reads the body of an HTTP request into memory, and decompresses it. No client may exhaust the node that way, so the
+/// reader enforces limits on size and time, and can charge the bytes to the node's memory budget as they arrive.
 struct BodyReader: Sendable {
     var bytesMax: Int = PushTarget.bodyBytesMax
     /// How long a client may take to send a body.

@@ -1,7 +1,8 @@
 internal import Dataflow
 
-/// A JSON value that a client has sent, such as the arguments of a named query. It keeps the value's text, so a number
-/// keeps all its digits.
+/// A JSON value that an HTTP or WebSocket client has sent, such as the arguments of a query. Parsing numbers into
+/// `Double` would lose digits before they reach SQL. So this type checks the JSON, keeps each value's original text,
+/// and takes strings, arrays and objects apart on demand.
 struct ClientJSON: Sendable {
     let kind: JSONB.Kind
     private let bytes: [UInt8]

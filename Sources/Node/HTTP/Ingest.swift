@@ -7,12 +7,12 @@ internal import Log
 internal import Reading
 internal import Session
 
-/// Splits the body of a push (an HTTP request that sends records to a table) into records, and makes the answer to the
-/// push.
+/// Clients *push* records to a table with an HTTP request whose body is, say, JSON lines or CSV. This type splits that
+/// body into the records that go into the log, and builds the JSON answer with their offsets and errors.
 ///
-/// All records are appended, including bad ones. The source that reads them judges them in their partition's order, and
-/// refused records become rows of `<topic>.dead`. The answer already names the bad records that can be recognised at
-/// once (``AppendValidation``).
+/// All records are appended, including bad ones. The table decides only when it reads them from the log, in their
+/// partition's order, which records are malformed or late. Those become rows of `<topic>.dead`. The answer already
+/// names the bad records that can be recognised at once (``AppendValidation``).
 struct Ingest {
     private(set) var records = RecordSet()
     /// How the body was read.
@@ -105,8 +105,9 @@ struct Ingest {
         return lines
     }
 
-    /// `{"token":…,"records":n,"offsets":[{"partition":p,"offset":o,"count":c}…],"errors":[{"line":n,"code":…,"message":…}…],
-    /// "repeated":…,"accepted":n,"malformed":n,"skewed":n,"late":n,"refused":[{"line":n,"code":…,"message":…,"hint":…}…]}`.
+    /// Returns the answer to the push: `{"token":…,"records":n,"offsets":[{"partition":p,"offset":o,"count":c}…],
+    /// "errors":[{"line":n,"code":…,"message":…}…],"repeated":…,"accepted":n,"malformed":n,"skewed":n,"late":n,
+    /// "refused":[{"line":n,"code":…,"message":…,"hint":…}…]}`.
     ///
     /// `late` is present if the records were judged, or some are known to be late. `may_be_late` is present if some
     /// accepted records may still turn out late. `refused` has the first record of each code. `notes` is present if

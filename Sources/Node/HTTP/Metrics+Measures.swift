@@ -2,8 +2,9 @@ internal import SQL
 internal import Coordination
 internal import Dataflow
 
-// The metrics about the whole pipeline: freshness, rows per second, anomalies of sources, and the number of nodes that
-// the work needs. Only the node that drives the epochs measures these, so only it reports them.
+// The Prometheus metrics about the whole pipeline: how far views and sinks are behind, rows per second, anomalies of
+// sources, and the number of nodes that the work needs. One node of a cluster starts and commits all processing steps
+// (epochs). Only that node measures these figures, so only its `/metrics` has them.
 
 extension Metrics {
     /// Adds the metrics of `measures`.

@@ -2,8 +2,9 @@ internal import SQL
 internal import Dataflow
 internal import Session
 
-// The metrics about data quality: violated expectations, firing alerts, and the calls of recorded functions. They are
-// read from the system tables by SQL.
+// The Prometheus metrics with which operators monitor data quality: rows that violate an *expectation* (a user's rule
+// for good rows), firing alerts, and the calls of *recorded functions* (calls of outside models or services, whose
+// answers are stored). The figures are read from the system tables by SQL.
 
 extension Metrics {
     /// Adds the figures of `dataprism.expectations`, `alerts` and `calls`. They are left out while those tables cannot

@@ -1,7 +1,8 @@
 internal import Actors
 
-// The metrics about connectors' tasks. A source or sink can be split into several tasks, and each has its own state and
-// lag.
+// The Prometheus metrics about sources and sinks, which read from and write to other systems. The work of each can be
+// split into several parallel *tasks*. These metrics show the state and the lag of every task, so that an operator sees
+// which one is stuck.
 
 extension Metrics {
     /// Adds the state and the lag of each task that this node runs.

@@ -2,7 +2,9 @@
 internal import Commands
 internal import Foundation
 
-/// The OpenAPI 3.1 document of the HTTP interface. A test compares it with the registered routes, in both directions.
+/// The OpenAPI 3.1 description of the node's HTTP interface, which is served at `/openapi.json`. The server also looks
+/// up a path's methods here, to answer 405 instead of 404. A test compares the document with the registered routes, in
+/// both directions.
 enum OpenAPIDocument {
     static let text: String = RouteRule.all.reduce(routes) { text, route in
         guard route.value != .nobody, let path: Range<String.Index> = text.range(of: "\"\(route.key)\":{"),

@@ -5,7 +5,7 @@ internal import Hummingbird
 
 /// Protects the node against cross-site requests. Without this check, any web page that a person visits could send
 /// statements to the node. Browsers name the page's site (`Origin`, `Sec-Fetch-Site`), while other clients send no such
-/// header and pass.
+/// header and pass. For the sites that `--allow-origin` names, this type also supplies the CORS headers.
 struct OriginCheck: Sendable {
     /// The sites whose pages may use the node, as browsers write them.
     let allowed: Set<String>

@@ -1,7 +1,9 @@
 internal import HTTPTypes
 internal import Hummingbird
 
-/// Replaces the address of a trusted proxy by that of the client for which the proxy has forwarded the request.
+/// Behind a reverse proxy, all requests seem to come from the proxy, but log-ins and the audit log need the real
+/// client. If the connection is from a proxy that `--proxy` names, this middleware takes the client's address and
+/// scheme from the `X-Forwarded-*` headers, and puts them into the request's context.
 struct ProxyMiddleware: RouterMiddleware {
     func handle(
         _ request: Request, context: NodeRequestContext,

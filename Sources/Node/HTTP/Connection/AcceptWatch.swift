@@ -2,8 +2,9 @@ internal import Glibc
 internal import Logging
 internal import NIOCore
 
-/// Lets new clients wait while the process is close to its limit of open files, and reports it. So snapshots, connectors
-/// and other nodes still get descriptors.
+/// A flood of HTTP clients could use up the process's file descriptors, and leave none for snapshots, connectors and
+/// other nodes. This handler on the listening socket prevents that: while the process is close to its limit of open
+/// files, it stops accepting connections, so that new clients wait, and logs an error.
 final class AcceptWatch: ChannelOutboundHandler {
     typealias OutboundIn = Never
 

@@ -1,8 +1,10 @@
 internal import NIOCore
 internal import NIOHTTP1
 
-/// Guards a connection against slow clients. Headers must arrive in time and answers must be taken. It also skips
-/// bodies that nobody will read.
+/// Keeps slow or vanished HTTP clients from tying up a connection. It ends the connection if a request's header or
+/// small body does not arrive in time, or if the client stops reading an answer. It also sends `100 Continue`, finds
+/// out whether a half-closed client has gone, and discards the rest of a refused body so that the client still gets the
+/// error.
 ///
 /// This handler sits between the HTTP decoder and the server's own handlers, which only see whole requests.
 final class ConnectionWatch: ChannelDuplexHandler, RemovableChannelHandler {

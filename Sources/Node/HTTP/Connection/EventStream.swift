@@ -11,10 +11,12 @@ internal import ServiceLifecycle
 internal import Session
 internal import Synchronization
 
-/// Sends a subscription to an HTTP client as server-sent events, one event for each epoch.
+/// Streams the changes of a view to one HTTP client as server-sent events, for `GET /views/{view}/changes`. Each event
+/// has the changed rows of one epoch, which is one step of the pipeline.
 ///
-/// While the client keeps up, the connection's event loop writes the bytes that all subscribers share, and no task
-/// wakes up. A task takes over for large changes, for full sockets and for the stream's end.
+/// A view may have thousands of subscribers, so the rows are encoded once and all subscribers share the bytes. While
+/// the client keeps up, the connection's event loop writes those bytes, and no Swift task wakes up. A task takes over
+/// for large changes, for full sockets and for the stream's end.
 // SAFETY: only the connection's event loop touches the variables.
 final class EventStream: @unchecked Sendable {
     /// Keeps a queue of the streams that have updates for each event loop, so that one job on the loop serves them all.

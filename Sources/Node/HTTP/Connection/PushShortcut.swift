@@ -4,8 +4,10 @@ internal import Lake
 internal import NIOCore
 internal import NIOHTTP1
 
-/// A fast path for small, plain pushes: it hands them from the connection straight to ``SmallPushes``. The usual path
-/// through the server's tasks and routes costs several times as much as the push itself.
+/// A fast path for *pushes*, the HTTP requests that send records to a table (`POST /topics/{topic}/records`). Many
+/// clients send only a few records at a time, and the usual path through the server's tasks, middleware and routes then
+/// costs several times as much as storing the records. This channel handler recognizes such a small request, hands it
+/// straight to ``SmallPushes``, which stores it, and writes the answer itself.
 ///
 /// This handler refuses nothing. A request with anything that a middleware or the route would have to examine takes the
 /// usual path.

@@ -1,11 +1,12 @@
 internal import NIOCore
 internal import NIOHTTP1
 
-/// Takes a connection away from the HTTP server, for an answer that never ends.
+/// A subscriber to a view keeps its HTTP answer open for ever. The HTTP server's task for such a connection holds about
+/// 20 kB, which is as much as everything else that the subscriber needs. To save that memory, ``EventStream`` uses this
+/// handler to take the connection away from the server.
 ///
-/// The server's task for a connection holds about 20 kB, which is as much as everything else that a subscriber needs.
-/// That task ends when an answer's body throws. The server would then close the connection, and this handler prevents
-/// that.
+/// The answer's body throws an error on purpose, which ends the server's task. The server would then close the
+/// connection, and this handler swallows that request.
 final class Takeover: ChannelOutboundHandler, RemovableChannelHandler, Sendable {
     typealias OutboundIn = NIOAny
 

@@ -6,7 +6,9 @@ internal import NIOCore
 internal import NIOHTTP1
 internal import NIOWebSocket
 
-/// The node's end of a WebSocket (RFC 6455) that carries text messages.
+/// The node's end of a WebSocket (RFC 6455) that carries text messages. Clients open one at `/live` to follow the
+/// results of queries. This class does the handshake, the frames, the pings and the closing, and pauses reading while
+/// too many messages wait. It knows nothing of what the messages mean.
 ///
 /// This handler stands in front of the HTTP handlers of the connection that it takes over. Those see no further input,
 /// and their output is dropped. ``ConnectionWatch`` still closes the connection of a client that takes no bytes.

@@ -7,9 +7,10 @@ internal import NIOCore
 internal import SQL
 internal import Session
 
-/// Serves one client of the WebSocket at `/live`: it logs the client in, and carries out the client's messages in
-/// order. Fetching a query's first rows and waiting for a write run concurrently, so they do not hold up later
-/// messages.
+/// Serves one client of the WebSocket at `/live`, over which an application subscribes to queries and gets their rows
+/// and all later changes. The client can also send a *wait*, which is answered once its subscriptions include a given
+/// write. This type logs the client in, and carries out its messages in order; ``LiveSender`` sends the results.
+/// Fetching a query's first rows and waiting for a write run concurrently, so they do not hold up later messages.
 struct LiveConnection {
     /// The most subscriptions and waits that one connection may have together.
     static let requestsMax: Int = 100
@@ -114,8 +115,8 @@ struct LiveConnection {
             }
             admission = try await gate.admit("Bearer " + token, peer, connection, acceptsOldRights: false)
         }
-        // Only a client that is NOSQL now gets this mark. If another client's role becomes NOSQL later, that client
-        // loses its rights, and its connection ends.
+        // A NOSQL role may only call predefined (named) queries. The flag is set only for a client that has such a role
+        // now. If another client's role becomes NOSQL later, that client loses its rights, and its connection ends.
         admission.client.callsNamedQuery = admission.rights?.sendsNoSQL == true
         admission = admission.withStoredFacts(route.runtime.lastPolicy)
         let client: Client = admission.client
@@ -216,8 +217,8 @@ struct LiveConnection {
     {
         switch subscribe.query {
         case .named(let name):
-            // The group learns only a moment later that the first user was created. Until then, no error may reveal
-            // whether a function exists.
+            // The group of live queries learns only a moment later that the node's first user was created, which ends
+            // anonymous access. Until then, no error may reveal whether a function exists.
             if client.identity == .anyone, try await !route.gate.confirmOpen(acceptsOldRights: false) {
                 throw await route.gate.refusal(peer, "", "the node now asks for a log-in", hint: "Send a token.")
             }

@@ -4,8 +4,9 @@ internal import Log
 internal import NIOCore
 internal import Session
 
-// The JSON messages of the WebSocket at `/live`: this file parses the client's commands, and encodes the node's errors
-// and batches of changes.
+// Applications subscribe to queries over the WebSocket at `/live`, and then get each change of the results. This file
+// has the JSON messages of that protocol: it parses the client's commands, and encodes the node's errors and batches of
+// changed rows.
 
 /// A message that a client sends to `/live`. docs/live-protocol.md describes them all.
 enum LiveCommand {

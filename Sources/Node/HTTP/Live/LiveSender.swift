@@ -2,8 +2,9 @@ internal import Commands
 internal import NIOCore
 internal import Session
 
-/// The sending side of a WebSocket at `/live`. It sends the changes of the connection's live queries as fast as the
-/// client takes them. It also ends the connections of clients that do not log in, or have gone.
+/// The sending side of the WebSocket at `/live`, over which an application subscribes to queries. It takes batches of
+/// changed rows from the connection's subscriptions (its ``LiveGroup``), and sends them as fast as the client reads
+/// them. It also sends heartbeats, and ends the connections of clients that do not log in, or have gone.
 ///
 /// Small batches are written by the connection's thread, so no task wakes up for them.
 // SAFETY: only the connection's event loop touches the variables.

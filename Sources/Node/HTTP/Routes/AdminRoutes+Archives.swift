@@ -5,8 +5,10 @@ internal import Log
 internal import NIOCore
 internal import Session
 
-/// The handlers that export a snapshot as one file, and import such a file. The file travels as the HTTP body, so a
-/// client never names a path on the node.
+// The HTTP handlers behind `dataprism snapshot export` and `import`. They let an operator download a snapshot, the
+// saved state of all views, as one file, and upload that file again later. The file travels as the HTTP body, so a
+// client never names a path on the node.
+
 extension AdminRoutes {
     /// Converts the error. If a snapshot is damaged, the hint says to keep the nodes running, because their memory may
     /// hold the last copy of the state.

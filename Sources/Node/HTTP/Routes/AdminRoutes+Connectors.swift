@@ -6,7 +6,8 @@ internal import Hummingbird
 internal import SQL
 internal import Session
 
-// The admin routes that pause, resume and reset a source or a sink.
+// The HTTP routes with which an operator pauses, resumes or resets a source or a sink, say while the outside system
+// that it reads or writes is under maintenance: `POST /admin/v1/connectors/{name}/pause`, `resume` and `reset`.
 
 extension AdminRoutes {
     /// Each route runs an `ALTER SOURCE` or an `ALTER SINK`, and that statement checks the client's rights.

@@ -4,8 +4,10 @@ internal import Hummingbird
 internal import SQL
 internal import Session
 
-/// The admin routes that correct data: they replay a view, backfill late records, and retry, correct or dismiss dead
-/// letters (refused records). Each route runs one SQL statement with the client's rights.
+// The HTTP routes with which a user repairs wrong or missing data. They compute a view again from the log (replay), let
+// records count that were refused as late (backfill), and retry, replace or dismiss *dead letters*, the refused records
+// that a table keeps. Each route builds one SQL statement from its parameters, and runs it with the client's rights.
+
 extension AdminRoutes {
     static let ofCorrections: [AdminRoute] = [
         correction(

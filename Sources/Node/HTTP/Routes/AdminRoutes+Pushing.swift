@@ -6,8 +6,9 @@ internal import Log
 internal import SQL
 internal import Session
 
-// The admin route that `dataprism push` calls before it sends a file. The command needs the table's topic, format and
-// columns in order to split the file into batches.
+// `dataprism push` uploads a file's records to a table, in several HTTP requests. To split the file correctly, the
+// command must know the table's topic, format and columns. It gets them from this route, `GET
+// /admin/v1/tables/{table}/input`, which also fails early if the client may not write or the table takes no uploads.
 
 extension AdminRoute {
     /// The route that tells `dataprism push` how a table reads its records.

@@ -7,8 +7,11 @@ internal import Hummingbird
 internal import Releases
 internal import Session
 
-/// The admin routes behind `dataprism release`, one for each step of a release: a change of the pipeline that is built
-/// beside the running version and then switched to. Each step checks the rights on the relations that it touches.
+// The HTTP routes behind `dataprism release`. A *release* deploys changed SQL to a running pipeline: the new views are
+// built beside the old ones (stage), compared with them (diff), and then take over (switch), unless the *gate*, a set
+// of checks, blocks that. There is one route for each step. The routes only parse the request and call `Releaser`,
+// which does the work and checks the client's rights on the tables and views that the step touches.
+
 extension AdminRoutes {
     static let ofReleases: [AdminRoute] = [
         AdminRoute(

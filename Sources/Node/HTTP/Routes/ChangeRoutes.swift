@@ -6,7 +6,9 @@ internal import Log
 internal import SQL
 internal import Session
 
-/// The route `/views/{view}/changes`, which streams the changes of a view to a subscriber.
+/// The route `GET /views/{view}/changes`, with which a client follows a view instead of polling it: the client gets the
+/// view's rows and then each change, as server-sent events. This type reads the parameters, checks the client's rights
+/// and opens the subscription. ``EventStream`` sends the events.
 struct ChangeRoutes {
     static let path: String = "/views/{view}/changes"
     private static let lastEvent: HTTPField.Name? = HTTPField.Name("Last-Event-ID")
