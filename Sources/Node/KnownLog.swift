@@ -2,11 +2,12 @@ internal import Commands
 internal import Foundation
 internal import Log
 
-/// Remembers which log a node's data directory belongs to. Otherwise a different or empty log in its place would
-/// silently lose all records.
+/// Keeps a node from starting on the wrong log. The log is the durable store of all records. If its volume is not
+/// mounted, or a setting names another log, the node would start without its records, and nobody would be told.
 ///
-/// The file `log-id` holds the log's identity and, on its second line, its place. Delete the file to accept the log
-/// that is there now.
+/// So the data directory remembers its log in the file `log-id`, and each start compares the two. The first line holds
+/// the log's identity. The second holds its location (`place`), which is a folder or the word `kafka`. An operator
+/// deletes the file to accept the log that is there now.
 struct KnownLog {
     private let path: String
     private let known: (id: String, place: String)?
@@ -54,7 +55,7 @@ struct KnownLog {
         }
     }
 
-    /// Accepts a new log in the place of the known one.
+    /// Forgets the known log if the settings name its location, so that a new log is accepted there.
     func forget(_ settings: NodeSettings) { if isAt(settings) { unlink(path) } }
 
     /// Whether the data directory has had its log in this place before.

@@ -2,8 +2,9 @@ internal import Commands
 internal import Glibc
 internal import Log
 
-/// A lock file that keeps two processes from using one directory. The file holds its owner's process id. The kernel
-/// releases the lock when the process ends.
+/// Keeps two processes from using one directory at the same time, for example when a user starts a second node on the
+/// same data. The first process locks a file with `flock`, and writes its process id there. The kernel frees the lock
+/// when that process ends. ``holder(_:)`` lets other commands find the process that has the lock.
 final class LockFile: Sendable {
     /// Another process holds the file. The value is its number, if known.
     struct Held: Error {

@@ -6,7 +6,8 @@ internal import Foundation
 internal import Plugins
 internal import Session
 
-/// The root of the `dataprism` command, which lists the subcommands.
+/// The entry point of the `dataprism` executable. It lists the subcommands, runs the one that the user has typed, and
+/// turns a failure into a one-line message and an exit code.
 ///
 /// Every command states its `commandName`. Otherwise the parser would derive the name from the type's name, which takes
 /// a millisecond for each command in every start.

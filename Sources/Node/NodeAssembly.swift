@@ -33,7 +33,8 @@ struct NodeAssembly {
     private let log: any StoredLog
     private let logger: Logger
     private let link: ClusterLink?
-    /// The sinks, sources and log-ins that were stopped at the node's start, because the log was restored or copied.
+    /// The sinks, sources and log-ins that stay switched off because the log was restored from a backup or copied. They
+    /// are *held* until an operator runs `dataprism backup resume`.
     private let held: LogHome.Held?
     /// The port, once the server takes requests.
     private let port = AsyncStream.makeStream(of: Int.self, bufferingPolicy: .bufferingNewest(1))
@@ -188,7 +189,9 @@ struct NodeAssembly {
 }
 
 extension NodeAssembly {
-    /// Acts on what `backup resume`, `log move` and `standby promote` have changed in the log.
+    /// A background job that reads what the commands `backup resume`, `log move` and `standby promote` have written to
+    /// the log. It switches on the sinks, sources and log-ins that are no longer held, and ends the process if the log
+    /// has moved.
     private func followHolds(_ seen: inout (home: LogHome?, stamp: Int64?), _ gate: Gate?) async throws -> Wake {
         let known: LogHome? = seen.home
         let stamp: Int64 = log.controlStamp
@@ -216,8 +219,8 @@ extension NodeAssembly {
     }
 }
 
-/// Runs the node runtime as a service. A graceful stop makes a last snapshot. A node of a cluster then hands over its work
-/// and leaves.
+/// Runs the node runtime as a service. A graceful stop makes a last snapshot. A node of a cluster then hands over its
+/// work and leaves.
 private struct RuntimeService: Service {
     let runtime: NodeRuntime
     let link: ClusterLink?

@@ -1,8 +1,9 @@
 internal import CPlugin
 internal import Dataflow
 
-/// How the values of an SQL type are represented in Arrow when they pass between a node and a plug-in.
-/// `dataprism_plugin.h` has the same table.
+/// Plug-ins are users' own code, and exchange columns with a node in the memory layout of Apache Arrow. This enum says
+/// which Arrow layout each SQL type gets, so that ``ArrowExport`` and ``ArrowImport`` agree. `dataprism_plugin.h` has
+/// the same table. ``BorrowedSchema``, below, describes the types to a plug-in.
 enum ArrowForm {
     /// `plain` and `bytes` have the same layout as a ``Column``, so they need no conversion.
     case plain

@@ -1,8 +1,10 @@
 internal import Dataflow
 internal import Synchronization
 
-/// Detects a plug-in's function that is not pure. It remembers the hashes of some arguments and results, and notices
-/// when the same arguments later give another result.
+/// A user's function in a view must be *pure*: the same arguments must always give the same result. Otherwise the view
+/// cannot retract a row that it has computed earlier. This class helps ``PluginRoutine`` to catch functions that break
+/// the rule. It remembers the hashes of some arguments and results, and notices when the same arguments later give
+/// another result. It also offers the first call's arguments for a repeat from time to time.
 final class EarlierResults: Sendable {
     private struct State {
         var entries: [(arguments: UInt64, result: UInt64)] = []

@@ -3,13 +3,16 @@ internal import Connectors
 internal import Dataflow
 internal import Reading
 
-/// The connector that users name in SQL, for a plug-in's source, its sink, or both if they share a name.
+/// A user's plug-in can add a way to read from or write to another system. This adapter makes that code look like a
+/// built-in connector, so that SQL can name it in `WITH (connector = …)`. A plug-in's source and sink of the same name
+/// form one connector. The adapter lists their options, creates the ``PluginSource`` or ``PluginSink``, and tries the
+/// connection when a user asks for a check.
 struct PluginConnector: ConnectorKind {
     let description: ConnectorDescription
     private let parts: [PluginTransport]
     private let secrets: Secrets
 
-    /// The most splits from which a check of the connector reads samples.
+    /// The most splits (parts of a source, such as files) from which a check of the connector reads samples.
     private static let probedSplitsMax: Int = 16
 
     init(_ parts: [PluginTransport], secrets: Secrets) {

@@ -1,6 +1,8 @@
 internal import Dataflow
 
-/// Wraps a plug-in's functions in the types that the dataflow's operators call.
+/// Lets SQL call the functions of a user's plug-in as it calls built-in ones. ``PluginLibrary`` uses this file to wrap
+/// each loaded function (a ``PluginItem``) as a scalar function, a table function or an aggregate. The wrappers skip
+/// the rows with a NULL that the function does not take, and leave the call itself to a ``PluginRoutine``.
 extension PluginItem {
     /// Returns the rows for which the function can be called: those without NULL in an argument that does not take
     /// NULL.

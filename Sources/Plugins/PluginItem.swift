@@ -2,7 +2,9 @@ internal import Actors
 internal import CPlugin
 internal import Dataflow
 
-/// One thing that a loaded plug-in provides, such as a function, a processor, a source or a sink.
+/// A plug-in is a user's shared library or Python file that extends Dataprism. An *item* is one thing that it provides,
+/// such as a function, a source or a sink. This type holds the item's signature, and decides where a call runs: inside
+/// the node, or in a child process (a *host*) whose crash cannot harm the node.
 // SAFETY: the interface says that an item never changes, and that many threads may call it at once.
 struct PluginItem: @unchecked Sendable {
     /// The item in its shared library. It is nil for an item in Python.
@@ -23,8 +25,8 @@ struct PluginItem: @unchecked Sendable {
     /// only for views, because the node deals with crashes of views.
     var local: UnsafePointer<DataprismItem>? { pool == nil || ExternalWork.isForView ? pointer : nil }
 
-    /// Calls the item in a host process. If the process gives no answer, the views that need the item are suspended. A
-    /// dead letter would be wrong, because it would depend on luck and not on the row.
+    /// Calls the item in a host process. If the process gives no answer, the views that need the item are suspended.
+    /// Setting the row aside as failed would be wrong, because that would depend on luck and not on the row.
     func ask<Answer>(_ message: HostMessage, _ read: (inout HostReader, HostNote) throws(RowFailure) -> Answer)
         throws(RowFailure) -> Answer
     {

@@ -11,7 +11,10 @@ package struct PluginFailure: Error, CustomStringConvertible {
     init(_ description: String) { self.description = description }
 }
 
-/// Loads the plug-ins that an operator has named. Shared libraries are never unloaded.
+/// Users extend Dataprism with *plug-ins*: shared libraries or Python files that provide functions, sources and sinks
+/// (their *items*). When a node starts, this type finds the plug-ins at the configured paths, loads them, checks the
+/// names and signatures of their items, and registers the items so that SQL can use them. `dev --watch` also reloads
+/// Python files through it. Shared libraries are never unloaded.
 package enum PluginLibrary {
     private static let entryPoint: String = "dataprism_plugin"
     private static let fieldsMax: Int32 = 1_600

@@ -1,8 +1,10 @@
 internal import CPlugin
 internal import Dataflow
 
-/// Calls a plug-in's processor, which is stateful logic for each key, on behalf of the dataflow's operator. It checks
-/// each answer, so that a faulty plug-in cannot mislead the operator.
+/// A *processor* is a user's function that sees the rows of each key in the order of time, and keeps a state and a
+/// timer for the key, for example to notice that a sensor has gone silent. This adapter lets the dataflow's operator
+/// call a processor in a plug-in, either in this process or in a child process (a *host*). It checks each answer, so
+/// that a faulty plug-in cannot mislead the operator.
 // SAFETY: the interface says that many threads may call it at once.
 struct PluginProcessor: KeyedProcessor, @unchecked Sendable {
     private typealias Call = UnsafeMutablePointer<DataprismProcessorCall>

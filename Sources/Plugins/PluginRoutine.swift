@@ -2,8 +2,11 @@ internal import Actors
 internal import CPlugin
 internal import Dataflow
 
-/// Calls one function of a ``PluginItem`` that takes a batch of rows and returns a batch. The call runs in this process
-/// or in a host process. The routine checks the result, and finds the rows that are to blame for an error.
+/// Calls a function of a user's plug-in for a batch of rows, either in this process or in a child process (a *host*).
+///
+/// The user's code may be faulty, so the routine validates the result. If a whole batch fails, it tries smaller and
+/// smaller parts to find the rows that are to blame. It also computes some rows again, to detect a function that is not
+/// *pure*, which means that it gives different results for the same arguments.
 // SAFETY: an item never changes, and many threads may call it at once. See `PluginItem`.
 struct PluginRoutine: @unchecked Sendable {
     enum Method: Int { case compute, add, remove }
@@ -170,7 +173,8 @@ struct PluginRoutine: @unchecked Sendable {
         return (rows, made)
     }
 
-    /// If the batch fails as a whole, its halves are tried. So a row's fate does not depend on its batch.
+    /// Calls the function for these rows. If they fail as a whole, each half is tried alone. So whether a row fails
+    /// does not depend on the other rows in its batch.
     private func answer(_ inputs: [ArrowInput], _ rows: Range<Int>, isWhole: Bool = false) -> Answer {
         guard !rows.isEmpty else { return Answer(columns: types.map { Column(nulls: 0, of: $0) }) }
         do throws(RowFailure) {

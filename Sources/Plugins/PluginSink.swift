@@ -5,8 +5,11 @@ internal import Dataflow
 internal import Log
 internal import Reading
 
-/// Delivers a view's changes to a plug-in's sink, each batch in slices. A slice that is sent again, even after a crash,
-/// has the same changes and the same id, so the plug-in can skip it. No other changes get that id.
+/// Delivers a view's changes to a sink that a user has written as a plug-in. Each batch of changes is cut into *slices*
+/// of limited size, and the plug-in's `write` is called for each slice on a dedicated thread.
+///
+/// After a failure or a crash, a slice may be sent again. It then has the same changes and the same id, so the plug-in
+/// can skip it. No other changes get that id.
 actor PluginSink: SinkTarget {
     private let sink: SinkDefinition
     private let context: SinkContext

@@ -4,9 +4,12 @@ internal import Dataflow
 internal import Log
 internal import Reading
 
-/// Runs a plug-in's source: it polls the source's *splits*, which are ordered parts such as files or partitions, and
-/// appends their messages and positions to the log. Each split counts as an ``Origin`` for the watermark, and its name
-/// decides which task reads it.
+/// Fills a table from a source that a user has written as a plug-in. The plug-in lists its *splits*, which are ordered
+/// parts such as files or partitions. This type polls each split, and appends the messages to the log together with the
+/// position reached, so that a restart goes on from there. It then acknowledges that position to the plug-in.
+///
+/// Several tasks may read one source, and a split's name decides which task reads it. Each split is its own ``Origin``,
+/// which means that a fast split does not make the records of a slow one count as late.
 struct PluginSource: SplitSource {
     let table: FedTable
     let transport: PluginTransport

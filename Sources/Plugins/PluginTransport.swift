@@ -4,8 +4,9 @@ internal import Connectors
 internal import Dataflow
 internal import Reading
 
-/// A source or a sink of a plug-in, with the C methods and the options that it declares. ``PluginLink`` opens and calls
-/// it.
+/// The bridge to the C interface of a source or sink that a user has written as a plug-in. When the plug-in is loaded,
+/// this type checks that it has the required methods, and turns the options that it declares into options for SQL's
+/// `WITH (…)`. ``PluginLink``, below, opens one instance and wraps its C calls for ``PluginSource`` and ``PluginSink``.
 // SAFETY: an item and its methods never change, and `open` may be called on any thread.
 struct PluginTransport: ConnectorMaker, @unchecked Sendable {
     let signature: PluginSignature

@@ -1,7 +1,11 @@
 internal import Actors
 internal import Dataflow
 
-/// Calls a plug-in's recorded function: a function that is not pure, and whose answers are therefore stored in the log.
+/// A user's function may call a model or a web service, and so give another answer each time. Dataprism stores the
+/// answers of such a *recorded function* in the log, so that a view gets the same answers when it is computed again.
+///
+/// This type makes the actual call for a recorded function that is written as a plug-in. It runs the code on its own
+/// thread, and returns a value or a failure for each row. The kind of failure tells the caller whether to try again.
 struct RecordedCode: FunctionClient {
     let routine: PluginRoutine
 

@@ -10,14 +10,20 @@ internal import Log
 internal import NIOCore
 internal import Session
 
-/// Collects the results of a request's statements, and turns them into the HTTP answer: the rows of the last statement
-/// that has rows, or else one line for each statement. Headers say which epoch the rows are from.
+/// Builds the HTTP response for a request that has run SQL. ``QueryRoutes`` adds the result of each statement. The body
+/// has the rows of the last statement that gave rows, as JSON lines or in Arrow's format, or else one line for each
+/// statement.
+///
+/// Headers tell the client how fresh the rows are: the *epoch* (the numbered step of the pipeline) that they show, the
+/// tables that have stopped or are still loading, and a *token*. The token names a position in the log. A later request
+/// can pass it as `after`, in order to see at least this state.
 struct RowsAnswer: Sendable {
     private var rows: Rows?
     private var style: TextStyle = TextStyle.standard
     private var lines: [String] = []
     private var epoch: Epoch?
-    /// The offsets that were read or written. `points` says the same in the short form from which the token is made.
+    /// The offsets in the log that the statements have read or written. `points` says the same in the short form from
+    /// which the token is made.
     private var frontier: Frontier?
     private var points = Frontier()
     private var token: String?
@@ -69,7 +75,8 @@ struct RowsAnswer: Sendable {
         loadingTables.formUnion(result.loadingTables)
     }
 
-    /// Makes the token, after the last result. With the header `Dataprism-Frontier: offsets`, it spells the offsets out.
+    /// Makes the token. Call this after the last result. If the request has the header `Dataprism-Frontier: offsets`,
+    /// the token spells the offsets out.
     mutating func makeToken(for request: Request, _ runtime: NodeRuntime, timeout: Duration) async {
         if epoch != nil { age = runtime.ageOfRows }
         guard let frontier else { return }

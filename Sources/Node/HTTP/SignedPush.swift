@@ -6,8 +6,11 @@ internal import HTTPTypes
 internal import Hummingbird
 internal import Log
 
-/// Checks a push to a table that takes webhooks. Such a push needs a valid signature and no log-in. A log-in does not
-/// replace the signature.
+/// Services that send webhooks cannot log in to Dataprism. They sign each request with a shared secret instead. This
+/// type checks that signature when a request sends records (a *push*) to a table that is set up for webhooks.
+///
+/// ``RecordRoutes`` creates the value from the headers, and calls ``check(_:_:)`` once the body has arrived. Such a
+/// push needs no log-in, and a log-in does not replace the signature.
 struct SignedPush {
     let webhook: Webhook
     private let claim: Webhook.Claim

@@ -9,11 +9,12 @@ internal import Reading
 internal import Session
 internal import Synchronization
 
-/// Combines small pushes into one append. The pushes to a topic that arrive while an append is being written form the
-/// next append.
+/// Many clients send only a record or two with each HTTP request (a *push*). But one append to the log costs the node,
+/// the log and every operator about as much as a hundred records do. So this class combines small pushes into one
+/// append, and then gives each client its own answer. ``PushShortcut`` hands the pushes in.
 ///
-/// An append costs the node, the log and every operator about as much as a hundred records do. No push waits for a
-/// group to fill: the first push is written at once.
+/// No push waits for a group to fill. The first push is written at once, and the pushes for the same table that arrive
+/// meanwhile form the next append. An unusual push is declined, and goes to the full HTTP route, ``RecordRoutes``.
 final class SmallPushes: Sendable {
     enum Answer: Sendable {
         case stored(ByteBuffer)

@@ -2,8 +2,10 @@ internal import Coordination
 internal import Hummingbird
 internal import Session
 
-/// Answers 503 while a node that has just started does not know the pipeline yet. Otherwise it would say that existing
-/// views do not exist.
+/// A node that has just started accepts HTTP requests before it has read the definitions of its tables and views. It
+/// would then tell clients that existing views do not exist. This middleware answers 503 instead, so that they try
+/// again. For the same reason, it turns a 404 into a 503 while the SQL that the node was started with is still being
+/// deployed.
 struct StartMiddleware: RouterMiddleware {
     let runtime: any Readiness
     /// Whether the pipeline that the node was started with is deployed.

@@ -2,8 +2,8 @@ internal import Commands
 internal import Foundation
 internal import Releases
 
-// Asks git which commit a pipeline's files come from, so that the history of definitions can record that commit with
-// each release.
+// When a user deploys changed SQL (a *release*), the history of definitions records which git commit the SQL came from.
+// This file runs git to find that commit, and to see whether the files have uncommitted edits.
 
 extension PipelineSource {
     /// The commit's hash, with a suffix if the files have uncommitted edits, as the option `commit` of a release takes

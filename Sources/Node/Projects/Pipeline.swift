@@ -10,8 +10,9 @@ internal import SQL
 internal import Session
 internal import SystemTables
 
-// Checks a pipeline's SQL and deploys it, for the commands that start nodes with a file or a project: `dev`, `run` and
-// `cluster up`.
+// A user can start Dataprism with SQL files that define tables, views and sinks (a *pipeline*), as in `dataprism dev`,
+// `run` and `cluster up`. This file checks that SQL for mistakes, and then deploys it on the node in this process or on
+// a cluster. If different SQL is deployed already, the user sees the difference and must pass `--replace`.
 
 /// The flags that say how far a command may change the deployed pipeline.
 struct ReplaceFlags: ParsableArguments {
@@ -23,8 +24,9 @@ struct ReplaceFlags: ParsableArguments {
     @OptionGroup var accept: AcceptFlag
 }
 
-/// The checked statements of a pipeline file or a project, ready to be deployed on a node or a cluster. A deployment is
-/// a release that does not check the GATE rules.
+/// The checked statements of a SQL file or a project folder, ready to be deployed. They are deployed as a *release*: a
+/// change of the running SQL that is built beside the old version and then switched to. Unlike other releases, this one
+/// skips the user's GATE rules, which could otherwise block the switch.
 struct Pipeline: Sendable {
     let text: PipelineText
     private let draft: ReleaseDraft
@@ -89,11 +91,11 @@ struct Pipeline: Sendable {
         )
     }
 
-    /// Deploys the file on the node of this process. Returns no release if it changes nothing.
+    /// Deploys the statements on the node of this process. The returned release is nil if nothing changes.
     ///
     /// - Parameters:
-    ///   - atStart: whether it may leave a release open that waits for a database.
-    ///   - edited: the keys of plug-ins' items whose views are built again.
+    ///   - atStart: whether the call may return while a release still waits for a database.
+    ///   - edited: the keys of the plug-in functions whose code has changed. Views that call them are built again.
     @discardableResult
     func deploy(
         to node: NodeAssembly, replacing: Bool, force: Bool = false, atStart: Bool = false, edited: Set<String> = []
@@ -102,7 +104,8 @@ struct Pipeline: Sendable {
     {
         let releaser: Releaser = Releaser(node.sessions, for: .node)
         let watch: EventWatch = node.runtime.watch(of: .catalog)
-        // An open automatic release was begun by the previous process, and the driver completes it.
+        // The previous process may have left an automatic release unfinished. The node completes that release by
+        // itself, so wait for it.
         while let open: Release = await node.runtime.catalog().0.releases.open.first(where: \.isAutomatic) {
             if atStart, try await releaser.mayStart(draft, beside: open) { return (open, []) }
             try await watch.wait(within: .seconds(1))

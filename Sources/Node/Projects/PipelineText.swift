@@ -6,8 +6,11 @@ internal import Releases
 internal import SQL
 internal import Session
 
-/// Joins the SQL of a file or a project into the one text that a release takes. It remembers the file that each part
-/// comes from, so that errors can name that file.
+/// A user's project spreads its SQL over many files, but a node takes a deployment (a *release*) as a single text. This
+/// type builds that text from a project or from one SQL file. For a project, it fills in variables, turns the CSV files
+/// of reference data (*seeds*) into statements, and orders the statements by their dependencies.
+///
+/// It remembers where each statement came from, so that an error in the joined text can name the user's file and line.
 struct PipelineText: Sendable {
     struct File: Sendable {
         let path: String
@@ -76,8 +79,8 @@ struct PipelineText: Sendable {
     /// A project's statements, and where each begins in the text.
     private var parts: [(start: Int, statement: Statement)] = []
 
-    /// The query parameters of a release's request. `consent` is for nodes of 0.6.0, which block harmful effects only
-    /// with it.
+    /// The query parameters of the HTTP request that deploys the text. `consent` is for nodes of version 0.6.0, which
+    /// block harmful effects only if they get this parameter.
     var parameters: [String: String?] {
         [
             "file": name.name, "consent": "true",

@@ -7,7 +7,10 @@ internal import Foundation
 internal import Plugins
 internal import SQL
 
-/// Implements `dev --watch`: it polls a pipeline's files, and releases the pipeline again whenever they have changed.
+/// Implements `dataprism dev --watch`, with which a developer sees an edit take effect as soon as it is saved. The
+/// watch polls the project's SQL, CSV and Python files. After a change, it reloads the Python code if necessary,
+/// deploys the SQL on the running node (a *release*), and prints the outcome. If that fails, the last working version
+/// keeps running.
 struct PipelineWatch: Sendable {
     private let source: PipelineSource
     private let first: [String]?

@@ -7,8 +7,10 @@ internal import Reading
 internal import SQL
 internal import Session
 
-/// A CSV file with reference data in a project's folder `seeds`. It becomes a materialized view of constants, so
-/// releases treat it like any other view.
+/// A project often needs a little reference data, such as a list of regions. The user keeps such data as a CSV file,
+/// called a *seed*, in the project's folder `seeds`. This type reads the file, infers the column types, and generates a
+/// `CREATE MATERIALIZED VIEW … VALUES` statement for ``PipelineText``. So an edited seed is deployed like any other
+/// changed view.
 enum Seed {
     /// Returns the name of a seed's view, such as `regions` or `sales.regions`.
     static func name(_ path: String) -> String {

@@ -4,7 +4,9 @@ internal import Commands
 internal import Glibc
 internal import Logging
 
-/// Tells operators how long the node's certificates last: those for clients, and those between nodes.
+/// An expired TLS certificate locks out clients or cuts the node off from its cluster. So this type warns operators in
+/// advance, in the status, the metrics and the node's output. It covers the certificates for clients and those between
+/// nodes. It also supplies the background job that reloads the certificates for clients when their files change.
 struct NodeCertificates: Sendable {
     private let https: HTTPSFiles?
     private let cluster: TLSPaths?

@@ -1,9 +1,12 @@
-/// A correction of a table's history, such as a deletion or the retry of refused records. The log is append-only, so
-/// the correction is kept in the table's definition, as the offsets of records that no longer count (*void*) or that
-/// now count (*admitted*). It never holds the values of a row.
+/// Users sometimes must correct a table's past: delete wrong records, or retry records that were refused. But the log
+/// that stores the records is append-only, and views must give the same rows whenever they are computed from it again.
 ///
-/// An amendment does not change whether any other record is accepted: a void record still moves the watermark, and an
-/// admitted record never does.
+/// So each correction is stored in the table's definition as an *amendment*. It lists the log offsets of the records
+/// that no longer count (*void*) and of those that now count (*admitted*), and never holds the values of a row. This
+/// file also adds amendments to a table, and merges old ones so that the definition stays small.
+///
+/// An amendment does not change whether any other record is accepted. A void record still moves the watermark (the
+/// event time by which later records are judged late), and an admitted record never does.
 package struct Amendment: Hashable, Sendable, Codable {
     package enum Kind: String, Hashable, Sendable, Codable {
         case delete, update, truncate, backfill, retry, correct, dismiss, erase
@@ -11,8 +14,8 @@ package struct Amendment: Hashable, Sendable, Codable {
         case undo
         /// Names no records. It notes that the table's first rows were copied from ``Amendment/topic``.
         case copy
-        /// The table has got another primary key. It begins with copies of the rows that it had, which are admitted.
-        /// The records before them are not read, as after a `truncate`.
+        /// The table's primary key was changed. Its rows were appended to the log again, and those records are
+        /// admitted. The earlier records are no longer read, as after a `truncate`.
         case rekey
     }
 
@@ -25,7 +28,7 @@ package struct Amendment: Hashable, Sendable, Codable {
     /// The records that count whatever their event time is, unless they are void. A replacement record counts only if
     /// it is listed here.
     package var admitted: OffsetSet
-    /// No admitted record has an earlier event time. The watermark waits there until the last one is read.
+    /// The earliest event time of the admitted records. The watermark waits there until all of them are read.
     package var earliest: Int64?
     /// When it was made, in microseconds since 1970.
     package var time: Int64
@@ -33,8 +36,8 @@ package struct Amendment: Hashable, Sendable, Codable {
     package var topic: String?
     /// Stores ``keyChange`` in an array of one element, which keeps it on the heap.
     var keyChanges: [KeyChange]?
-    /// How many amendments were merged into this one. nil means 1, and that the table's old amendments were not merged
-    /// when this one was made.
+    /// How many amendments were merged into this one. nil counts as 1, and also says that the table did not merge its
+    /// old amendments when this one was made.
     package var count: Int?
 
     /// The most ranges of offsets in all amendments of a table, and the most amendments while they cannot be merged.
@@ -80,8 +83,9 @@ extension TableSchema {
 }
 
 extension Amendment {
-    /// The kinds that mean the same to a reader, and how many of them stay apart. A replay's watermark waits for all
-    /// records that one amendment admits, so those are not all merged into one.
+    /// The groups of kinds that have the same effect on reading, each with the number of amendments that remain after
+    /// merging. In a replay, the watermark waits for all records that one amendment admits, so the kinds that admit
+    /// records are not merged into a single amendment.
     private static let families: [(kinds: Set<Kind>, most: Int)] = [
         ([.truncate], 1), ([.dismiss], 1), ([.delete, .update, .backfill, .retry, .correct], 16),
     ]

@@ -1,9 +1,11 @@
-// The parameters that a plan stores for four operators: set-returning functions (`Expand`), session windows
-// (`Session`), window functions (`Over`) and filters by the clock (`Temporal`). The SQL compiler fills them in, and the
-// workers build the operators from them.
+// The SQL compiler turns a query into a graph of operators, which is stored and which worker threads run. This file has
+// the settings of four operators: `Expand` for functions that return rows, such as `unnest`; `Session` for session
+// windows; `Over` for window functions, with their calls and frames; and `Temporal` for filters that compare with the
+// clock, such as `WHERE time > now() - interval '1 hour'`.
 
 extension OperatorKind {
-    /// Makes rows of each input row with set-returning functions. Linear: weights pass on.
+    /// Makes rows from each input row with set-returning functions. Each output row has the weight of its input row (+1
+    /// for an insertion, −1 for a removal).
     ///
     /// Output: the input's columns, then those of each function, then, if `hasOrdinality`, the row's number as bigint,
     /// from 1 for each input row. Several functions run in step: their i-th rows form one row, with NULL where a

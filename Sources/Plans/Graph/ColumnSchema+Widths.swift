@@ -1,8 +1,10 @@
-// Compares the types of two columns by the values that they can hold. This tells whether a change of a column's type is
-// a widening, which loses no values.
+// When somebody alters a column in a database that Dataprism reads or writes, Dataprism must know whether values still
+// fit. From `integer` to `bigint` nothing is lost, but from `varchar(20)` to `varchar(5)` something may be. This file
+// compares two columns by the values that their types can hold. The database connectors use it to judge such changes.
 
 extension ColumnSchema {
-    /// The modifier that restricts the column's values. An upstream type accepts every text, so it does not count.
+    /// The modifier that restricts the column's values, such as the length in `varchar(5)`. A modifier that only names
+    /// the column's type in another database (an upstream type) accepts every text, so it does not count.
     package var valueModifier: TypeModifier? { modifier?.upstreamType == nil ? modifier : nil }
 
     /// Whether this column's type is of the same family as `other`'s, and has values that `other` would round or

@@ -1,5 +1,9 @@
-/// The conditions that a new version of a view or a sink must respect when its operators take over the state of their
-/// equivalents in the previous version.
+/// When a user changes a view or a sink, many operators of the new version compute the same as before. Such an operator
+/// (the *successor*) can take over the stored state of its old counterpart (its *equivalent*), instead of reading all
+/// records again.
+///
+/// Sometimes that works only on conditions, which this type stores with the new version: the stored rows must be
+/// rearranged for a table's new columns, or the old version must have no failed rows.
 package struct EquivalenceTerms: Hashable, Sendable, Codable {
     /// An operator that keeps whole rows of a table, and whose equivalent keeps them with other columns.
     package struct Reshaping: Hashable, Sendable, Codable {
@@ -23,8 +27,8 @@ package struct EquivalenceTerms: Hashable, Sendable, Codable {
     }
 
     package var reshapings: [Reshaping] = []
-    /// Whether the former version must have no row errors. These show the rows that have failed, and the successor
-    /// would take them back with other columns.
+    /// Whether the state can be taken over only if no row has failed in the former version. The error for a failed row
+    /// shows that row, so a successor with other columns could not retract the same error later.
     package var needsNoRowErrors: Bool = false
 
     package init() {}

@@ -1,5 +1,7 @@
-/// Says which failed rows (*dead letters*) hold back a whole view or sink. The planner sets it where it cannot tell
-/// which results a failed row could change, so that no result can be trusted.
+/// A row can fail in a view, for example by a division by zero. It is then set aside as a *dead letter*, and normally
+/// only the results that it could have changed are hidden. But sometimes the planner cannot tell which results those
+/// are. It then gives the view or sink a `FailureHold`, which withholds (*holds*) the whole output while such dead
+/// letters exist. The cases say which dead letters have this effect.
 ///
 /// The dead letters of the relation itself count, and so do those of the materialized views that it reads. See
 /// `docs/decisions/0117-failed-rows.md`.

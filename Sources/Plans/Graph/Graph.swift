@@ -1,5 +1,9 @@
-// The dataflow graph: the stored plan that the SQL compiler produces and the workers run. A graph is a list of nodes,
-// and `OperatorKind` says what each node does. The parameters of the larger operators are in neighbouring files.
+// The dataflow graph: the stored plan that the SQL compiler produces and that worker threads run. A graph is a list of
+// nodes (operators, not machines), and `OperatorKind` says what each node does. The parameters of the larger operators
+// are in neighbouring files.
+//
+// Operators pass changes to each other as rows with a *weight*: +1 adds a row, and −1 retracts it. The whole graph
+// advances in numbered steps, called *epochs*. A table's *watermark* is the event time that its input has reached.
 
 /// The number of an operator in a deployment. It is never reused or changed.
 package struct OperatorID: RawRepresentable, Hashable, Sendable, Codable, Comparable {
@@ -134,7 +138,7 @@ package indirect enum OperatorKind: Hashable, Sendable, Codable {
 
     /// How an exchange may combine rows, since only certain aggregates read them.
     package struct Combine: Hashable, Sendable, Codable {
-        /// The role of each column as nodes of older releases read it. Those nodes do not combine numerics and doubles.
+        /// The role of each column as older versions of Dataprism read it. Those do not combine numerics and doubles.
         package var roles: [Role]
         /// The roles with numerics and doubles combined too. nil if they equal `roles`.
         private var withFractions: [Role]?

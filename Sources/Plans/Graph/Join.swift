@@ -1,5 +1,6 @@
-// The parameters that a plan stores for a join operator: its kind, its keys, and the planner's findings about which
-// rows the operator need not keep.
+// The settings of a join, as the SQL compiler stores them in a plan: the kind of join, its keys and its condition. A
+// streaming join must remember the rows of both sides, because a partner may arrive later. So the plan also says which
+// rows the operator may forget, and when.
 
 extension OperatorKind {
     /// A join on equal keys; without keys every pair of rows matches. If there is a `condition`, it must be true as

@@ -1,6 +1,9 @@
-/// Records that a table's primary key was changed. After such a change, the table starts again from copies of its rows,
-/// which are appended to its topic. This value keeps the former definition, which can read the older records, and maps
-/// offsets among those records to offsets among the copies.
+/// When a user changes a table's primary key, the table's existing rows are appended to the log again, as *copies*, and
+/// the table reads on from those instead of its older records.
+///
+/// This value, which is stored with the table, keeps two things that are still needed afterwards. One is the former
+/// definition, which can read the older records. The other serves views that were changed only for the records after
+/// some log offset (their *start*): it says which offset among the copies corresponds to each start.
 package struct KeyChange: Hashable, Sendable, Codable {
     /// A point of the table's topic, and the same point among the copies.
     package struct MovedStart: Hashable, Sendable, Codable {
@@ -15,8 +18,8 @@ package struct KeyChange: Hashable, Sendable, Codable {
         }
     }
 
-    /// The version that has read the earlier records, without its amendments. It can read their keys and the keys of
-    /// the copies, whatever becomes of these columns later.
+    /// The table's definition before the change, without its amendments. It can read the keys of the older records and
+    /// of the copies, even if those columns are changed later.
     package var formerTable: TableSchema
     /// The mapped start offsets of the views that were changed only from some point on, and not for all history.
     package var movedStarts: [MovedStart] = []
@@ -36,8 +39,8 @@ extension Amendment {
 }
 
 extension StartOffsets {
-    /// The same point among the records that a table reads now. nil if the table has begun with copies of its rows
-    /// since, and these do not tell which rows were earlier.
+    /// Translates this start through all changes of the table's primary key. Returns nil if the rows were copied after
+    /// the start, and no ``KeyChange`` says which copies lie before it.
     package func moved(in table: TableSchema) -> StartOffsets? {
         var start: StartOffsets = self
         for amendment in table.amendments ?? [] {

@@ -1,3 +1,8 @@
+// Altering a table creates a new version of its definition, but the records in the log stay as they were written. This
+// file has the types that connect a new version to its past. `Lineage` says how to read the old records.
+// `ColumnChanges` carries what an ALTER statement says about the columns. `Inheritance` says which saved state of the
+// old table or view the new version can reuse.
+
 /// The history that a later version of a table needs in order to read the records that were written under earlier
 /// versions: where each column came from, which columns were renamed, converted or dropped, and which schema applied to
 /// which records.
@@ -21,7 +26,8 @@ package struct Lineage: Hashable, Sendable, Codable {
     package var keyTypes: [DataType]?
     /// The name by which the log's markers know the column of the event time. nil if that is the column's present name.
     package var timeName: String?
-    /// All versions draw the numbers of serial columns under the id and the names of the first one.
+    /// The id and the column names of the table's first version. All versions allocate the numbers of serial columns
+    /// under these, so that the numbering continues.
     package var first: RelationID?
     package var firstNames: [String: String]?
     /// Stores ``succession`` in an array of one element, which keeps it on the heap.
@@ -44,14 +50,14 @@ package struct Lineage: Hashable, Sendable, Codable {
         package init() {}
     }
 
-    /// Records that are read by other columns, and then converted.
+    /// A stretch of old records that is parsed with the columns of its time, and then converted to the present columns.
     package struct SchemaVersion: Hashable, Sendable, Codable {
         package var columns: [ColumnSchema]
         package var fields: Fields
         /// For each column of the table, its value over ``columns``.
         package var values: [Expression]
-        /// For each partition, the offset at which this schema version ends. It is nil until the driver has looked the
-        /// offsets up.
+        /// For each partition, the offset at which this schema version ends. It is nil until the node that drives the
+        /// pipeline has looked the offsets up.
         package var ends: [Int: Int64]?
         /// Whether the unknown fields of its records are counted, also under older reading rules. nil for no.
         package var countsFields: Bool?
@@ -85,8 +91,8 @@ package struct Inheritance: Hashable, Sendable, Codable {
     package var rows: Rows?
     /// Whether a table has the same event time as its previous version.
     package var keepsTimes: Bool = false
-    /// For a table with another event time: whether it still judges the former one's records by that one's rules. nil
-    /// for no.
+    /// For a table whose event time has changed: whether it still judges the former version's records by that version's
+    /// rules. nil for no.
     package var keepsTimeRules: Bool?
     /// For a table, each of its ``TableSchema/sourceColumns`` over the former ones. nil if they cannot be converted.
     package var values: [Expression]?

@@ -1,5 +1,7 @@
-// The plan of a lookup, the building block of a multiway join. Such a join keeps each input in an index, and sends each
-// change through a chain of lookups, so that it stores no intermediate results.
+// A join of many tables, built as a chain of two-way joins, would store every intermediate result. A *multiway join*
+// avoids that: it keeps each input in an index, and sends each changed row through a chain of *lookups* in the other
+// indexes. This file has the settings of one lookup in a plan. It also converts a multiway join back into ordinary
+// joins, for tracing where a row came from.
 
 extension OperatorKind {
     /// Finds the partners of input 0's rows in input 1, which is an ``OperatorKind/index(key:)``. It keeps nothing.

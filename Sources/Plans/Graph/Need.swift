@@ -1,5 +1,8 @@
-/// Describes which parts of a column's values the operators read: nothing, certain parts of a jsonb value, or the whole
-/// value. The code that produces the rows may leave out the parts that are not needed, but it does not have to.
+/// Decoding records is costly, and views often use only a little of each record: a few columns, or just `payload->'id'`
+/// of a large JSON document. A `Need` says how much of one column is read: nothing, certain parts of a jsonb value, or
+/// the whole value. The decoder may skip the rest, but does not have to.
+///
+/// The extensions below compute the needs by working backwards from an operator's output through its expressions.
 package indirect enum Need: Hashable, Sendable {
     case nothing
     /// For jsonb, the operators read the kind of the value, all of a scalar, the given `members` of an object, and what

@@ -1,5 +1,6 @@
-/// A set of records of one topic, identified by partition and offset. A run of consecutive records takes as little
-/// space as a single record.
+/// A set of records in a table's log, each identified by its partition and its offset (its number in that partition).
+/// Corrections of a table (``Amendment``) use it to list the records that they cancel or admit, which can be millions.
+/// So the set keeps ranges of consecutive offsets, and has a compact text form in which it is stored.
 package struct OffsetSet: Hashable, Sendable {
     /// For each partition, the ranges of offsets in order. The ranges do not touch each other, and no list is empty.
     package private(set) var ranges: [Int: [Range<Int64>]] = [:]

@@ -1,4 +1,5 @@
-// Two small facts about each kind of operator: whether it moves rows between workers, and the name that users see.
+// Two properties of each kind of operator in a query plan: whether the operator sends rows to other worker threads, and
+// the name under which users see it in printed plans and statistics.
 
 extension OperatorKind {
     /// Whether the operator may send rows to other workers.

@@ -1,5 +1,6 @@
-// The parameters that a plan stores for the operator that walks through the rows of each key in the order of time. It
-// runs either a plug-in's processor or a `MATCH_RECOGNIZE` pattern.
+// Some logic must see the rows of each key in the order of time, for example to detect three failed log-ins in a row.
+// Users write it as a `MATCH_RECOGNIZE` pattern, or as a *processor*: their own function, in a plug-in, that keeps
+// state and timers for each key. One operator runs both, and this file has the settings that a plan stores for it.
 
 extension OperatorKind {
     /// Gives the rows of each partition to a processor, in the order of their times. See `KeyedProcessor`.

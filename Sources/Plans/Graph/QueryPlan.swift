@@ -1,3 +1,5 @@
+/// The plan of a one-off `SELECT`, and below it the helpers that replace `now()` in a plan by a fixed time.
+///
 /// The compiled form of an ad-hoc query: a graph of operators over scans of relations, and the columns, order, limit
 /// and offset with which its rows are presented. The SQL compiler makes it, and it is encodable so that it can be sent
 /// to the node that runs it.
@@ -46,8 +48,8 @@ package struct QueryPlan: Hashable, Sendable, Codable {
         }
     }
 
-    /// Rows that grow from themselves: `step` reads the newest rows, which it scans by `name`, and gives the next ones,
-    /// until there are none.
+    /// A table of `WITH RECURSIVE`. `base` gives the first rows. `step` then scans the newest rows under `name`, and
+    /// gives the next ones, until there are none.
     package struct Recursion: Hashable, Sendable, Codable {
         /// The name that plans scan. The rows have one more column at the end: their place.
         package var name: RelationID

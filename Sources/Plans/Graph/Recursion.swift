@@ -1,5 +1,6 @@
-// The parameters that a plan stores for a recursive query in a materialized view. Ad-hoc queries use
-// `QueryPlan.Recursion` instead.
+// A materialized view can use `WITH RECURSIVE`, for example to list all parts of an assembly, and its result must then
+// follow every change of the input. This file has the settings that the SQL compiler stores for the operator that does
+// this. One-off queries use `QueryPlan.Recursion` instead.
 
 extension OperatorKind {
     /// `WITH RECURSIVE` in a view: the rows of input 0, and all that a step makes of them, again and again.

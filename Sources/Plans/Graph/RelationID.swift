@@ -1,8 +1,9 @@
-/// The permanent identifier of a table, view or sink in plans, shards, snapshots and messages. A name is only a binding
-/// to an id, so a relation can be renamed without changing what is stored.
+/// Users can rename a table, a view or a sink (together: *relations*), but stored plans, snapshots and messages between
+/// nodes must go on referring to it. So they use this permanent id, and only the catalog maps names to ids.
 ///
-/// An id is the relation's first name and a number, such as `orders#12`, and is never used again. Relations of wire
-/// version 6 and earlier have no number, so all that was stored under their names stays valid.
+/// An id is the relation's first name and a number, such as `orders#12`, and is never used again. Relations created by
+/// old software (wire version 6 and earlier) have no number, so all that was stored under their names stays valid. An
+/// id with the suffix `.dead` names *dead letters*: the refused records or failed rows, which users can query.
 package struct RelationID: RawRepresentable, Hashable, Sendable, Comparable {
     package let rawValue: String
 

@@ -4,7 +4,7 @@ package struct RoleShare: Hashable, Sendable, Codable {
     package var role: String
     /// Percent of the node's processor time.
     package var cpu: Int?
-    /// The views and sinks that they own, and the bytes that these may keep together.
+    /// The views and sinks that the role's members own. `memory` and `disk` limit the bytes that these keep together.
     package var views: Set<RelationID> = []
     package var memory: Int?
     package var disk: Int?

@@ -1,10 +1,12 @@
-/// Combines rows of frequent keys before an exchange, where the aggregates allow it: counts, sums and averages of
-/// integers, and min and max of append-only input. Even if half of all rows have one key, the worker of that key then
-/// gets only a few rows per batch.
+/// For a `GROUP BY`, all rows of a key are sent to one worker thread (by an *exchange*), so a very frequent key would
+/// overload that worker. Many aggregates allow the sender to combine such rows first: counts, sums and averages of
+/// integers, and min and max of rows that are never retracted. The worker then gets only a few rows per batch.
 ///
-/// Numerics and doubles can be combined too, but that pays only before rows are copied to their windows.
+/// The SQL compiler asks this type whether a query's aggregates allow that, and how each column is combined (its
+/// *role*). Numerics and doubles can be combined too, but that pays only before rows are copied into overlapping time
+/// windows.
 package enum RowCombining {
-    /// nil if a call needs every row.
+    /// Returns how rows can be combined for these aggregate calls, or nil if a call needs every single row.
     package static func combine(
         _ types: [DataType], isAppendOnly: Bool, _ groupBy: [Int], _ calls: [AggregateCall]
     ) -> OperatorKind.Combine? {

@@ -1,5 +1,10 @@
-/// Describes how a column of a source differs from the table in the external system (the *other side*), after somebody
-/// has altered that table. See `docs/decisions/0111-schema-changes.md`. This is a stored format.
+/// A source copies a table from another system (the *other side*), whose owners may alter that table at any time. The
+/// source does not follow blindly. It reports each difference as a `SchemaChange`, such as an added or a dropped
+/// column, and Dataprism then deploys a matching change of the pipeline's SQL (a *release*) or waits for a user's
+/// consent.
+///
+/// ``SourceUse``, below, tells the source which columns matter. See `docs/decisions/0111-schema-changes.md`. This is a
+/// stored format.
 package struct SchemaChange: Hashable, Sendable, Codable {
     package enum Kind: String, Sendable, Codable {
         case added, widened, retyped, dropped
@@ -15,10 +20,10 @@ package struct SchemaChange: Hashable, Sendable, Codable {
     /// The column, with Dataprism's name and the other side's type. The default of an added column is its value in
     /// earlier rows.
     package var column: ColumnSchema
-    /// When this token is among ``SinkOrders/accepted``, the source goes on as it is defined. nil if the source needs
-    /// no token.
+    /// Identifies the change for consent. Once a release has put this token into ``SinkOrders/accepted``, the source
+    /// goes on with its present definition. nil if the change needs no token.
     package var token: String?
-    /// Whether the table gets no changes at all meanwhile.
+    /// Whether the source stops updating the whole table until the change is dealt with.
     package var stopsTable: Bool = false
     /// Set for an added column if earlier records may have another column's values under its name.
     package var isReused: Bool?
@@ -36,7 +41,8 @@ package struct SchemaChange: Hashable, Sendable, Codable {
         self.token = token
     }
 
-    /// A source keeps the changes of a topic's table in the position of this name.
+    /// A source saves its progress as named entries, called positions. This is the name of the entry in which it also
+    /// saves the schema changes that it has found for the table of this topic.
     package static func positionName(_ topic: String) -> String { "changes/" + topic }
 
     /// What has happened on the other side.
@@ -54,7 +60,8 @@ package struct SchemaChange: Hashable, Sendable, Codable {
 
 /// What a source must know of the catalog to judge a ``SchemaChange``.
 package struct SourceUse: Hashable, Sendable, Codable {
-    /// How many of its columns serve. The others are those of a release's other version.
+    /// How many of the source's columns belong to the version of the table that is in use. The other columns belong to
+    /// a version that a release builds or keeps beside it.
     package var servingCount: Int
     /// The positions of the columns that a view or a sink needs.
     package var read: Set<Int> = []
@@ -69,7 +76,8 @@ package struct SourceUse: Hashable, Sendable, Codable {
     package var isLookedUp: Bool?
     /// Set if these events come from the same connection.
     package var isLookedUpByCommits: Bool?
-    /// Set while nodes are members that know no upstream types.
+    /// Set while the cluster has nodes of older software, which do not know upstream types (the types that columns have
+    /// in the other database).
     package var hasFormerNodes: Bool?
     /// The most bytes of a record that the log takes. nil if the log takes all that the table reads.
     package var recordBytesMax: Int?

@@ -1,7 +1,12 @@
-/// The columns that a sink had before a release. They are kept because a batch that was being written at the time of
-/// the release still has these columns.
+/// A sink writes a view's changes to another system in batches. A user may deploy new SQL that changes the sink's
+/// columns while a batch is still being written, and that batch must be finished with the old columns. So the sink's
+/// plan keeps one `SinkShape` for each earlier set of columns, with the key and the options that belonged to it.
+///
+/// The file also has two helpers for all sinks: the hidden columns that keep an ordered sink's rows in order, and the
+/// choice of the columns by which rows are divided among parallel writers.
 package struct SinkShape: Hashable, Sendable, Codable {
-    /// The ``SinkInput/sequence`` of the last input with these columns.
+    /// Each version of the query that feeds the sink is a numbered *input*. This is the ``SinkInput/sequence`` of the
+    /// last input that had these columns.
     package var lastInput: Int64
     package var columns: [ColumnSchema]
     package var key: [Int]
@@ -10,13 +15,13 @@ package struct SinkShape: Hashable, Sendable, Codable {
     /// The present names of those of its columns that were renamed since. nil if none was.
     package var presentNames: [String: String]?
 
-    /// Where the record of an event lies. The rows of an ordered sink have these columns behind their own. No statement
-    /// can write their names.
+    /// The hidden columns that say where a row's record lies in the log: partition, offset and append time. The rows of
+    /// an ordered sink have them after their own columns. Their names begin with NUL, so no statement can name them.
     package static let places: [ColumnSchema] = TableSchema.metadataColumns.map {
         ColumnSchema(name: "\0" + $0.name, type: $0.type)
     }
 
-    /// The columns by which the rows of a sink are divided among its tasks.
+    /// Returns the positions of the columns by which a sink's rows are divided among its parallel writers (its tasks).
     package static func spread(_ columns: [ColumnSchema], key: [Int], isOrdered: Bool, _ options: [String: String])
         -> [Int]
     {
@@ -31,7 +36,7 @@ package struct SinkShape: Hashable, Sendable, Codable {
         var next: [String: String] = [:]
         for column in columns {
             let name: String = presentNames?[column.name] ?? column.name
-            // A dropped column is not the one that gets its name.
+            // If another column takes the name of a dropped column, a prefix keeps the two apart.
             next[column.name] = names[name] ?? (names.values.contains(name) ? "\u{1}" + name : name)
         }
         next = next.filter { $0.key != $0.value }
@@ -46,7 +51,8 @@ package struct SinkShape: Hashable, Sendable, Codable {
 }
 
 extension [ColumnSchema] {
-    /// The places of the columns that an option lists with commas. nil without the option, or if one is missing.
+    /// Returns the positions of the columns that an option lists, separated by commas. Returns nil if the option is not
+    /// set, or if it names an unknown column.
     package func places(of list: String?) -> [Int]? {
         guard let names: [Substring] = list?.split(separator: ",") else { return nil }
         let found: [Int] = names.compactMap { name in

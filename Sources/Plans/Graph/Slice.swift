@@ -1,6 +1,9 @@
-// Describes a backfill that recomputes only a *slice* of some views, such as the rows of a few keys or of a range of
-// time, which is much cheaper than recomputing them whole. `RowSlice` selects the rows, `PartialBackfill` is the plan,
-// and `PartialBackfillReport` counts the work.
+// After a correction or a change of SQL, views must be computed again from the log (a *backfill*). Often only a *slice*
+// of their rows can be affected, such as the rows of a few keys or of one day. It is much cheaper to compute only that
+// slice, beside the running operators (the *main dataflow*), and then to merge it with their other rows.
+//
+// `RowSlice` selects the rows of a slice, `PartialBackfill` is the plan for such a run, and `PartialBackfillReport`
+// counts the work that was done.
 
 /// Some rows of a relation or an operator: those that pass all of its terms. Without terms, it has all rows.
 package struct RowSlice: Hashable, Sendable, Codable {
@@ -31,12 +34,13 @@ package struct RowSlice: Hashable, Sendable, Codable {
 package struct PartialBackfill: Hashable, Sendable, Codable {
     /// The rows that nodes take on each input while the slice is built.
     package var prefilters: [OperatorID: [RowSlice]] = [:]
-    /// For views and operators with state, the node of the main dataflow that has the rest. In a replay it is the same
-    /// id.
+    /// For each view and each operator with state, the operator of the main dataflow that has the rows outside the
+    /// slice. In a replay, both have the same id.
     package var rests: [OperatorID: OperatorID] = [:]
     /// For each listed table, the event times of the records that matter. In other tables, all records matter.
     package var times: [RelationID: Range<Int64>] = [:]
-    /// Tables whose first records are gone. None of these may have had one of the `times`.
+    /// The tables whose oldest records are no longer in the log. None of the lost records may have had one of the
+    /// `times`.
     package var cut: Set<RelationID> = []
     /// The nodes between each view and its sinks. They get the rows that turn out to differ.
     package var followers: [OperatorID: Set<OperatorID>] = [:]

@@ -1,6 +1,8 @@
-/// The kind of a placeholder in an expression. While the SQL compiler binds a query, a numbered slot stands for a value
-/// that another operator computes, such as an aggregate or a sub-query. In the end, a column replaces each slot, so a
-/// finished graph has only `shared` slots.
+/// In `SELECT sum(x) + 1`, the sum is computed by another operator than the addition. While the SQL compiler translates
+/// the expression, it does not know yet which column will hold the sum. So it puts a numbered placeholder there, called
+/// a *slot*, and later replaces the slot by the column.
+///
+/// This enum says what a slot stands for. Only `shared` slots remain in a finished plan.
 package enum Slot: Hashable, Sendable, Codable {
     case aggregate
     case window
@@ -9,6 +11,7 @@ package enum Slot: Hashable, Sendable, Codable {
     case subquery
     /// A value of the query around a sub-query.
     case outer
-    /// A value of an ``Expression/sharingKey`` around it. Those of the innermost one come first.
+    /// A common sub-expression that an enclosing ``Expression/sharingKey`` call computes once. The values of the
+    /// innermost such call are numbered first.
     case shared
 }

@@ -1,5 +1,9 @@
-/// Describes how an operator of a view's new version builds its state from the previous version, when it cannot load a
-/// former operator's state as it is. This lets a changed view keep its results without reading the whole log again.
+/// When a user changes a view, for example by adding an aggregate, the new version should keep the results so far
+/// without reading the whole log again. But the saved state of the old operators may not have the form that the new
+/// ones need. A `StateConversion` lists the steps by which one new operator (the *successor*) builds its state from the
+/// old state.
+///
+/// The file also has ``StartOffsets``, the position in the log from which a changed view applies.
 package struct StateConversion: Hashable, Sendable, Codable {
     /// The operator of the new version.
     package var successor: OperatorID

@@ -1,9 +1,10 @@
-/// Lets a new version of a table accept and refuse old records exactly as the previous version did, so that changing a
-/// table does not change which of its past records count.
+/// Altering a table must not change which of its past records count. For example, a record that was refused because its
+/// number was too large must stay refused after the column is widened.
 ///
-/// The new version reads those records in a schema version that applies the previous version's rules. That schema
-/// version has no end while the new version is staged. The switch to the new version ends it, and a rollback begins
-/// another one.
+/// So the new version of the table parses a record by the old version's rules if the old version was in use (*served*)
+/// when the record arrived. A `Succession` stores those rules, and the log offsets (*borders*) at which the two
+/// versions took turns: at the switch to the new version, and at each rollback. Each stretch between two borders
+/// becomes a ``Lineage/SchemaVersion``. The last stretch has no end while the old version serves.
 package struct Succession: Hashable, Sendable, Codable {
     /// How the new version reads a record while the former version serves.
     package var schemaVersion: Lineage.SchemaVersion
@@ -35,7 +36,7 @@ extension Lineage.SchemaVersion {
 }
 
 extension TableSchema {
-    /// The offsets at which it has begun and ceased to serve. Empty unless it has a ``Succession``.
+    /// The offsets at which this version of the table began and ceased to serve. Empty without a ``Succession``.
     package var borders: [[Int: Int64]] { lineage?.succession?.borders ?? [] }
 
     /// This version begins to serve at these offsets, or ceases to.

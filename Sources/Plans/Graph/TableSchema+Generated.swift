@@ -1,5 +1,6 @@
-// What a table's definition says about its generated columns (`GENERATED ALWAYS AS`). They are computed when a record
-// is read, so records have no fields for them. The exception is a generated key, which a tombstone may name.
+// A generated column (`GENERATED ALWAYS AS`) is computed when a record is read, so incoming records have no field for
+// it. This file tells parsers and writers which of a table's columns records do have, and which columns the generated
+// ones depend on. The exception is a generated primary key: a record that deletes a row (a *tombstone*) may name it.
 
 extension TableSchema {
     package var hasGeneratedColumns: Bool { columns.contains { $0.generated != nil } }

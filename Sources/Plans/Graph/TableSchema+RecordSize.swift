@@ -1,5 +1,6 @@
-// The limit on the size of a table's records. It depends on where the records come from, and on the table's reading
-// rules.
+// A table refuses records that are too large. This file chooses the limit: 1 MB for most tables, and 64 MB for tables
+// that copy a database. Tables created by older software keep the lower limit (their *reading rules* say so), because
+// reading the log again must refuse the same records.
 
 extension TableSchema {
     /// The most bytes of a record in most tables.

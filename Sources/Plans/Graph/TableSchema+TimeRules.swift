@@ -1,6 +1,10 @@
-// Lets a table change its rules for event times (the column, the lateness and the skew) without changing its past. A
-// record that was accepted must stay accepted in every replay, so the table keeps a list of `TimeRule`s, and a new rule
-// judges only later records. See `docs/decisions/0124-changes-in-place.md`.
+// A table refuses a record whose event time is too far behind earlier records (the *lateness*) or too far ahead of the
+// clock (the *skew*). Users can change these limits, and even the time column. But a record that was accepted must stay
+// accepted whenever the log is read again. So the table keeps a list of `TimeRule`s, and a new rule judges only later
+// records.
+//
+// This file answers questions about that list, such as which rule the definition states and where a rule ends. It also
+// says whether a table's records are kept outside the log. See `docs/decisions/0124-changes-in-place.md`.
 
 extension TableSchema {
     /// Whether the table's records stay in another system, or are computed, instead of being stored in the log.
@@ -30,8 +34,8 @@ extension TableSchema {
     /// Whether the records that are appended now are judged as its definition says.
     package var followsStatedTimeRule: Bool { timeRules?.last?.judges(like: statedTimeRule) ?? true }
 
-    /// Its event time as operators know it. The lateness in their plans never changes. The table moves the watermark
-    /// that it reports instead, by the difference to the lateness that holds.
+    /// The event time with the lateness that the operators were planned with, which never changes. If the user changes
+    /// the lateness, the table shifts the watermark that it reports by the difference instead.
     package var plannedTime: EventTime? {
         eventTime.map { EventTime(column: $0.column, lateness: formerLateness ?? $0.lateness, skew: $0.skew) }
     }
@@ -39,8 +43,8 @@ extension TableSchema {
     /// Whether the verdict on a record may depend on the times of the records before it.
     package var mayHaveLateRecords: Bool { primaryKey.isEmpty && (eventTime != nil || timeRules != nil) }
 
-    /// No earlier record can make a record late that is appended at this time, and has at least the returned event
-    /// time.
+    /// Returns an event time from which on a record that is appended at `appendTime` cannot be late, whichever records
+    /// came before it.
     package func timeThatIsNeverLate(at appendTime: Int64) -> Int64 {
         guard let eventTime else { return .min }
         var highest: Int64 = highestTimeMax(at: appendTime)
@@ -52,8 +56,8 @@ extension TableSchema {
         return EventTime(column: eventTime.column, lateness: lateness, skew: nil).earliest(after: highest)
     }
 
-    /// Gives the table another lateness or skew. Its records are judged as before until it gets a rule that says the
-    /// same.
+    /// Changes the lateness or the skew in the table's definition. Records are judged as before until a matching rule
+    /// is added to ``timeRules``.
     package mutating func restate(eventTime new: EventTime) {
         timeRules = allTimeRules
         formerLateness = plannedTime?.lateness

@@ -65,7 +65,7 @@ package struct ColumnSchema: Hashable, Sendable, Codable {
 
     private enum CodingKeys: String, CodingKey {
         case name, type, modifier, isNullable, defaultValue, drawnDefault, identity, generated, isTolerant
-        /// The key that columns of the first releases had instead of a modifier.
+        /// The key that the first versions of Dataprism stored instead of a modifier.
         case numeric
     }
 
@@ -128,9 +128,10 @@ package struct TableSchema: Hashable, Sendable, Codable {
         get { ReadingRules(stored: readingRules) }
         set { readingRules = newValue.stored }
     }
-    /// Whether a source's rows have a last column with their place in the request that brought them; nil means no. They
-    /// have it if one request can go to several partitions, except for tables of the first releases.
-    /// A captured table has it too: there, the place is the number of the row's transaction in the order of commits.
+    /// Whether the table's rows have a last column, `_place`, with each record's position in the request that brought
+    /// it; nil means no. The column exists if one request can go to several partitions, except in tables created by the
+    /// first versions of Dataprism. A table that captures a database's changes has the column too. There it holds the
+    /// number of the row's transaction in the order of commits.
     package var hasPlaces: Bool?
     /// Whether its source says in the log when the first load is complete; nil means no.
     package var hasLoadPhase: Bool?

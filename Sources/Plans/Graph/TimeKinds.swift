@@ -1,6 +1,9 @@
-// The parameters that a plan stores for the operators that depend on time: the as-of join (`AsOf`), the history of a
-// keyed table that such a join reads (`Versions`), and the filter that shows or hides rows as the watermark advances
-// (`Gate`).
+// The settings that the SQL compiler stores in a plan for three operators that depend on time. `AsOf` joins each row
+// with the partner that was valid at its time, such as an order with that moment's exchange rate. `Versions` gives such
+// a join the history of a table with a primary key. `Gate` shows or hides rows as the *watermark* advances, which is
+// the event time that a table's input has reached.
+//
+// The helpers at the end find the tables that a plan joins by the time at which their records were appended.
 
 extension OperatorKind {
     /// Gives each left row the right row with the same keys whose time is nearest on one side of its own.
@@ -64,7 +67,8 @@ extension OperatorKind {
         package var width: Int
         /// Set if the versions of the first load, whose records have no watermark, count from the beginning of time.
         package var datesLoadBack: Bool?
-        /// Set if the versions that a second copy has found count from the time at which the table became incomplete.
+        /// Set if the versions that are found when a source copies its table again count from the time at which the
+        /// table became incomplete.
         package var datesCopiesBack: Bool?
 
         package init(key: [Int], newestBy: Int?, time: TableSchema.EventTime?, width: Int) {
@@ -113,10 +117,12 @@ extension OperatorKind {
 }
 
 extension Sequence<GraphNode> {
-    /// The tables that these nodes join by append time. A step reads an event only with all records that they had then.
+    /// The tables that these nodes join by append time. An event may be processed only together with all records that
+    /// these tables had when the event was appended.
     package var lookedUpTables: Set<RelationID> { tables { $0.time == nil } }
 
-    /// Those of the ``lookedUpTables`` whose events come from the same connection, and so wait for a second copy.
+    /// The ``lookedUpTables`` that come from the same database connection as the events. These events wait while the
+    /// table is copied again.
     package var tablesLookedUpByCommits: Set<RelationID> { tables { $0.datesCopiesBack == true } }
 
     private func tables(withVersions fits: (OperatorKind.Versions) -> Bool) -> Set<RelationID> {
@@ -135,6 +141,7 @@ extension Sequence<GraphNode> {
 }
 
 extension RelationID {
-    /// Stands among the watermarks for a time before which no record is appended any more. It only ends state.
+    /// A made-up table id. Its watermark is a time before which no record is appended any more. Operators use it only
+    /// to drop old state.
     package static let appendTimes: RelationID = "_dataprism.appends"
 }

@@ -1,10 +1,12 @@
-/// The rule by which a table refuses records whose event time is late or too far ahead, from some offsets on. A table
-/// whose rule was changed keeps all its rules, so that a replay judges each record as the first reading did. Each rule
-/// ends where the next begins.
+/// A table refuses a record whose event time is too far behind earlier records (`lateness`) or too far ahead of the
+/// clock (`skew`). A `TimeRule` stores these limits, the time column, and the log offsets from which they apply.
+///
+/// When a user changes the limits, the table adds a rule and keeps the old ones. So reading the log again judges each
+/// record as the first reading did. Each rule ends where the next begins.
 package struct TimeRule: Hashable, Sendable, Codable {
     /// A column that holds, or once held, a table's event time.
     package struct Column: Hashable, Sendable, Codable {
-        /// The name by which the marks of the log know the column. All versions of the table agree on it.
+        /// The name by which control records in the log refer to the column. All versions of the table agree on it.
         package var name: String
         /// The column's place in this version of the table. nil if this version lacks the column.
         package var place: Int?

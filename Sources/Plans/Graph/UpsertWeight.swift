@@ -1,9 +1,12 @@
-/// Encodes special commands in the weight of a row that goes from a source to the upsert operator of a table with a
-/// key. Ordinarily, +1 replaces the key's row and −1 removes it. The weights here truncate the table, keep some columns
-/// unchanged, or make the replacement conditional.
+/// Every row in the dataflow carries an integer, its *weight*. For a table with a primary key, the upsert operator
+/// keeps the current row of each key: the weight +1 replaces that row, and −1 removes it.
+///
+/// Some records ask for more: to truncate the table, to leave some columns unchanged, or to replace a row only if no
+/// later record has done so. These commands travel in order with the other rows, as very large or very small weights.
+/// The table's decoder makes such weights with this type, and the upsert operator reads them.
 package enum UpsertWeight {
-    /// The row is alone in its batch, and its declared columns are NULL. Every worker gets it, and removes the rows
-    /// that came from its partition.
+    /// The weight that truncates the table. Its row is alone in its batch, and has NULL in the declared columns. Every
+    /// worker gets the row, and removes the stored rows that came from the same partition.
     package static var truncation: Int64 { .min }
 
     /// A truncation that removes only the rows of records below this offset, which is positive.

@@ -1,8 +1,9 @@
-/// Maps keys to *vnodes* (virtual nodes), the equal slices of the hashed key space. Each worker owns some vnodes, and
-/// work is rebalanced by moving whole vnodes.
+/// Rows are divided among worker threads by the hash of their key, and the division must change when machines join or
+/// leave. So the range of hashes is cut into a fixed number of equal slices, called *vnodes* (virtual nodes). Each
+/// worker is assigned some vnodes, and work is rebalanced by moving whole vnodes. This type maps a hash to its vnode.
 ///
-/// The number of vnodes is fixed in the control log when a cluster is made. A process serves one log, so it has one
-/// number.
+/// The number of vnodes is chosen when a cluster is created, and stored in its control log. A process belongs to one
+/// cluster, so the number is a global value.
 package enum VNode {
     /// The number in logs that name none.
     package static let standardCount: Int = 256

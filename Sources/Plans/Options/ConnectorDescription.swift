@@ -1,6 +1,10 @@
-/// Describes a kind of connector as plain data: whether it can feed tables and sinks, and which options it takes.
-/// Statements are checked against the description, and the reference is written from it. The code that runs the
-/// connector is a `ConnectorKind`.
+/// A *connector* reads or writes one kind of external system, such as Kafka. When a user creates a source or a sink,
+/// the SQL compiler must check the options in `WITH (…)` without running the connector. So each connector describes
+/// itself with this type: whether it can feed tables and sinks, which options it takes, and which combinations it
+/// refuses.
+///
+/// The reference documentation is generated from the same descriptions. The code that runs a connector is a
+/// `ConnectorKind`.
 package struct ConnectorDescription: Sendable {
     package var name: String
     /// How tables use the connector, or nil if it cannot feed a table.
@@ -10,7 +14,8 @@ package struct ConnectorDescription: Sendable {
     /// The options that `CREATE CONNECTION` keeps: the address, TLS, and how to log in. The registry adds them to those
     /// of the source and the sink.
     package var connection: [ConnectorOption]
-    /// Whether it reaches servers even if no option names one. That is the default, so none is open by accident.
+    /// Whether the connector may reach servers even if no option names one, so that using it needs the right to
+    /// connect. The default is true, so that no connector escapes that check by accident.
     package var connects: Bool
 
     package init(

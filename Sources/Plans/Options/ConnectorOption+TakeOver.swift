@@ -2,8 +2,9 @@
 // in its target, unless the user allows that.
 
 extension ConnectorOption {
-    /// For sinks that would overwrite or delete what others have written. A new sink stores it even if it is false, so
-    /// a sink without it is one of an earlier release, which has its target already.
+    /// The option for sinks that would overwrite or delete what others have written. A new sink stores the option even
+    /// if it is false. So a sink without it was created by an older version of Dataprism, and already writes to its
+    /// target.
     package static let takeOver = ConnectorOption(
         "take_over", .boolean,
         "Whether a new sink may [write to a target that has other rows](sinks.md#a-target-that-has-rows).",

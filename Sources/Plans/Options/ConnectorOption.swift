@@ -1,5 +1,6 @@
-/// Describes one option of `WITH (…)`: its name, its type, its default and its help text. Statements are checked
-/// against these descriptions, and the reference is written from them.
+/// Describes one option that users can write in the `WITH (…)` of a table or sink: its name, its type, its default and
+/// its help text. Statements are checked against these descriptions, and the reference documentation is generated from
+/// them. The file also lists the options that many connectors share, and validates values by their ``OptionType``.
 package struct ConnectorOption: Sendable {
     package var name: String
     package var type: OptionType

@@ -1,5 +1,6 @@
-/// Reads and edits a source's option `declined_columns`: the columns of the external table that the user does not want.
-/// The source neither adds these columns to its own table nor writes their values to the log.
+/// A source that copies a database's table may pick up the columns that are added there. A user who does not want such
+/// a column, perhaps because it holds secrets, lists it in the option `declined_columns`. The source then neither adds
+/// the column to its own table nor writes its values to the log. This type reads and edits that comma-separated list.
 package struct DeclinedColumns: Equatable, Sendable {
     package static let option = ConnectorOption(
         "declined_columns", .text,
@@ -21,7 +22,7 @@ package struct DeclinedColumns: Equatable, Sendable {
     /// The value of the option. nil if no column is declined.
     package var text: String? { isEmpty ? nil : names.joined(separator: ", ") }
 
-    /// Sources match the names of their other sides in any case of letters, and so does this.
+    /// Ignores the case of letters, as sources do when they match the column names of a database.
     package func contains(_ name: String) -> Bool { names.contains { $0.lowercased() == name.lowercased() } }
 
     package mutating func insert(_ name: String) { if !contains(name) { names.append(name) } }

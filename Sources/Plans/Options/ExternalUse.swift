@@ -1,5 +1,6 @@
-/// A resource outside of Dataprism that a statement makes a node use: files, a secret, a server or a connection. Each
-/// needs a right, so the uses of a statement are listed in order to check them.
+/// Whoever creates a source or a sink can make the node read its files, use a secret, or connect to a server. So each
+/// of these needs a right. An `ExternalUse` is one such access, and ``ConnectorDescription/uses(_:)`` derives all of
+/// them from a statement's options, so that access control can check the user's rights.
 package enum ExternalUse: Hashable, Sendable {
     /// Files and folders.
     case files

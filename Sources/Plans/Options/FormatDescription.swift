@@ -1,5 +1,7 @@
-/// Describes a format of records as plain data: its name, its options and its file extensions. Statements are checked
-/// against the description, and the reference is written from it. The code of the format is a `RecordFormat`.
+/// Users choose how records are encoded with an option such as `format = 'csv'`. Each format describes itself with this
+/// type: its name, its options, its file extensions, and whether sinks can write it. The SQL compiler checks statements
+/// against the description, and the reference documentation is generated from it. The code that reads and writes the
+/// format is a `RecordFormat`.
 package struct FormatDescription: Sendable {
     /// The value of the option `format`.
     package var name: String

@@ -1,8 +1,8 @@
-/// A version of the rules that turn a table's records into values.
+/// Views are sometimes computed again from the stored records (a *replay*), and must then get the same rows as before.
+/// So an upgrade of Dataprism must not change how an existing table parses its records, not even to fix a bug.
 ///
-/// A replay must give the same rows as the first reading did. So a table keeps the rules that it was created with, and
-/// a correction to how records are read becomes a new version, which only new tables get. Each version includes the
-/// changes of all earlier versions.
+/// Each change to parsing therefore becomes a new numbered version of the *reading rules*, which this type represents.
+/// A table keeps the version that it was created with. Each version includes the changes of all earlier versions.
 ///
 /// Only this type compares versions. Other code asks for a behaviour by name, such as ``isLenient``. To change how
 /// records are read, add a version, make it ``newest``, and add a property for each behaviour that differs.
@@ -28,7 +28,7 @@ package struct ReadingRules: Hashable, Sendable {
     /// The rules that a new table gets, unless a member of the cluster does not know them yet.
     package static let newest: ReadingRules = .unambiguous
 
-    /// These rules, or the newest rules that the nodes of release 0.6.0 know if those are older.
+    /// These rules, or the newest rules that Dataprism 0.6.0 knows if those are older.
     package var knownToPreviousRelease: ReadingRules { includes(.signedZeros) ? .signedZeros : self }
 
     /// The rules for files whose stored positions were counted without the changes of ``exact``.

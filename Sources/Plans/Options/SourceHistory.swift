@@ -1,4 +1,7 @@
-/// The options that name the files which a source loads before it reads its live input. See docs/history-then-live.md.
+/// A live input such as Kafka often has only recent events, while the older ones lie in files. With the option
+/// `history_path`, a source loads those files first, and then goes on with the live input. This type declares the
+/// `history_…` options, parses them, and refuses combinations that cannot work or could count an event twice. See
+/// docs/history-then-live.md.
 package struct SourceHistory: Sendable {
     /// A path or a pattern of the node's files, or an address that begins with `s3://`.
     package let path: String

@@ -2,8 +2,9 @@ internal import CPlugin
 internal import Dataflow
 internal import Foundation
 
-/// A message between a node and a *host*, which is a separate process that runs a plug-in. All numbers have 64 bits,
-/// and all parts are padded to 8 bytes.
+/// Users' plug-ins often run in a child process, called a *host*, so that their crashes do not end the node. This file
+/// has the messages in which the node sends a batch of rows to a host, and gets the results back. `HostMessage` writes
+/// a message, and ``HostReader`` reads and checks it. All numbers have 64 bits, and all parts are padded to 8 bytes:
 ///
 ///     size of the rest | item | method | rows | until | size of the note | note, as JSON | arrays
 ///

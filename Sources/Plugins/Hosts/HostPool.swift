@@ -3,8 +3,9 @@ internal import Dataflow
 internal import Foundation
 internal import Synchronization
 
-// Manages the child processes, called *hosts*, in which plug-ins run apart from the node. Python plug-ins always run in
-// hosts, and shared libraries do so for queries.
+// Users' own functions (*plug-ins*) may crash, hang or use too much memory. So they run in child processes, called
+// *hosts*: Python code always, and shared libraries when a one-off query calls them. This file starts the hosts of a
+// plug-in, reuses idle ones, limits concurrent calls, and repeats a call whose host has died.
 
 /// The operator's settings for the processes that run plug-ins.
 package struct HostSettings: Sendable, Equatable {

@@ -3,8 +3,10 @@ internal import CPluginHost
 internal import Dataflow
 internal import Foundation
 
-/// A child process that runs a plug-in, and answers one message at a time. The process is killed when this object is
-/// released, or when the node ends.
+/// The node's handle on one child process (a *host*) that runs a user's plug-in, so that faulty code cannot bring the
+/// node down. It starts the process, exchanges one message at a time with it over a socket, and gives up if the process
+/// hangs or uses too much memory. ``HostPool`` keeps these objects. The process is killed when its object is freed, or
+/// when the node ends.
 // SAFETY: only the thread that has taken it from its pool uses it.
 final class HostProcess: @unchecked Sendable {
     enum Fault: Error {

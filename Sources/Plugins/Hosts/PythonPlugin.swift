@@ -2,8 +2,10 @@ internal import CPluginHost
 internal import Dataflow
 internal import Foundation
 
-/// A plug-in that is written as a Python file. The file is read once, so all host processes of the plug-in run the same
-/// code.
+/// Loads a Python file in which a user has defined functions for SQL. The code runs in separate Python processes,
+/// called *hosts*. This type reads the file and the modules beside it, starts the first host, and asks it which
+/// functions (*items*) the file defines. ``PluginLibrary`` then registers those. The files are read only once, so hosts
+/// that start later run the same code.
 enum PythonPlugin {
     /// An item of the plug-in, as `_host/serving.py` describes it.
     struct Item: Decodable {

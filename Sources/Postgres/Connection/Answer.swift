@@ -1,6 +1,9 @@
 internal import Dataflow
 internal import Session
 
+/// A PostgreSQL client may fetch a result a few rows at a time, or read it slowly, so the server must remember how far
+/// it has come. The extension below sends the rows, no faster than the client takes them.
+///
 /// The part of a statement's result that has not been sent to the client yet: its rows, and then its command tag.
 final class Answer {
     let tag: String
@@ -9,7 +12,7 @@ final class Answer {
     let cursor: Cursor?
     /// How many more rows the answer takes from the cursor. A negative count moves backwards.
     var left: Int = .max
-    /// Whether the answer ends once it has sent a row, instead of waiting for a later epoch.
+    /// Whether the answer ends once it has sent a row, instead of waiting for further changes of a subscription.
     var isFetch: Bool = false
     /// Whether a simple query sends its rows in the binary format.
     var isBinary: Bool = false
@@ -57,8 +60,8 @@ final class Answer {
 }
 
 extension Conversation {
-    /// Sends up to `limit` rows. If the answer is suspended, it may have more. Rows without an end become the
-    /// ``subscription`` instead.
+    /// Sends up to `limit` rows, and returns how many were sent and whether more may follow. If the client asks for all
+    /// rows of an endless result, they are not sent here: the result becomes the ``subscription``.
     func send(
         _ answer: Answer, _ layout: RowLayout, _ formats: Formats, limit: Int
     ) async throws(SessionError) -> (count: Int, isSuspended: Bool) {

@@ -3,8 +3,12 @@ internal import NIOCore
 internal import SQL
 internal import Session
 
-/// A fast path for small prepared queries: they are answered as their bytes are read, and so are the BEGIN and COMMIT
-/// that connection pools send around them. A task, a portal and a cursor would cost more than the query's rows.
+/// Applications often run a small prepared query, such as a look-up by key, thousands of times a second over
+/// PostgreSQL's protocol. The normal path starts a task and creates a portal and a cursor, which costs more than
+/// finding the rows.
+///
+/// So ``Connection`` first tries this fast path, which answers such a query on the event loop as soon as its bytes are
+/// read. It also answers the BEGIN and COMMIT that connection pools send around the query.
 extension Conversation {
     private static let lookUpBytesMax: Int = 8 << 10
 

@@ -3,7 +3,10 @@ internal import NIOCore
 internal import SQL
 internal import Session
 
-/// The statements that transfer rows in several steps: cursors and COPY.
+/// Implements cursors (`DECLARE`, `FETCH`, `MOVE`, `CLOSE`) and `COPY` for PostgreSQL's clients. These statements move
+/// rows in several steps, so the SQL session cannot finish them alone. It only says which ``Transfer`` a statement asks
+/// for, and the connection carries that out here. Open cursors are kept as *portals*, PostgreSQL's word for a statement
+/// whose rows can be fetched in parts.
 extension Conversation {
     private static let portalsMax: Int = 1000
 

@@ -2,8 +2,10 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-/// A position in the rows of a result, from which a client fetches some rows at a time. Each portal and each declared
-/// cursor has one. A cursor that can scroll keeps all batches that it has read, and any other keeps only the newest.
+/// A PostgreSQL client can fetch a query's rows a few at a time, with `FETCH` or with a row limit in the protocol. A
+/// `Cursor` remembers the client's position, and pulls further batches from the query as they are needed. A cursor
+/// declared with `SCROLL` can also move backwards, so it keeps all batches that it has read. Any other keeps only the
+/// newest.
 final class Cursor {
     /// Some rows of a batch.
     typealias Slice = (batch: Delta, rows: Range<Int>)

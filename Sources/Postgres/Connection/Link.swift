@@ -4,10 +4,12 @@ internal import NIOCore
 internal import NIOTLS
 internal import Session
 
-/// The channel handler through which a connection's task receives messages from its client, and sends answers. The
-/// handler and the task both run on the channel's event loop.
+/// The network end of one PostgreSQL client's connection. This NIO channel handler turns NIO's callbacks into calls
+/// that the connection's task can await: take the next message, or send the output and wait until the client has room
+/// for more. It also bounds the buffered input, and ends the connection with a reason. The handler and the task both
+/// run on the channel's event loop.
 ///
-/// It reads a little ahead, so it notices a client that has gone while its statement runs.
+/// The link reads a little ahead, so it notices a client that has gone while its statement runs.
 final class Link: ChannelInboundHandler {
     typealias InboundIn = ByteBuffer
 

@@ -1,8 +1,11 @@
 internal import Dataflow
 internal import Session
 
-/// The answer to a subscription, which goes on until an error ends it. No task waits for its rows, because a task would
-/// double a subscriber's memory.
+/// With `SUBSCRIBE`, a PostgreSQL client receives the changes of a view as an answer that goes on until an error or a
+/// cancel ends it. This class holds the state of that answer, and the extension below sends the changes.
+///
+/// No task waits for the next change, because a task would double a subscriber's memory. Instead, new rows wake the
+/// connection, which then calls `sendUpdates(of:)`.
 final class SubscriptionAnswer {
     fileprivate let rows: Answer
     fileprivate let write: (Delta, inout Range<Int>, inout Output) -> Void
@@ -24,7 +27,7 @@ extension Conversation {
         cursor.listen(wake)
     }
 
-    /// Says that the subscription's rows become stale with the next epoch, or are complete again with the last one.
+    /// Tells the client that the rows from now on are stale, or that the rows just sent are complete again.
     func tellSubscriber(isStale: Bool) {
         let text: String =
             isStale
@@ -33,7 +36,7 @@ extension Conversation {
         tell(text, isWarning: isStale)
     }
 
-    /// Sends the rows that are there, and returns when it would have to wait for an epoch.
+    /// Sends the rows that are ready, and returns when it would have to wait for further changes.
     func sendUpdates(of answer: SubscriptionAnswer) async throws(SessionError) {
         repeat {
             guard !answer.isCancelled, !Task.isCancelled else {

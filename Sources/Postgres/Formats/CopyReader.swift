@@ -3,7 +3,9 @@ internal import Glibc
 package import SQL
 package import Session
 
-/// Reads the data of `COPY … FROM` into columns. The data may be cut into chunks anywhere.
+/// Parses the data that a PostgreSQL client uploads with `COPY … FROM STDIN`, in the text, CSV or binary format, into
+/// batches of typed columns. The data arrives in chunks that may end in the middle of a row, so the reader keeps the
+/// unfinished row until the next chunk. Errors name the line and the column, as PostgreSQL's do.
 package final class CopyReader {
     static let signature: [UInt8] = Array("PGCOPY\n".utf8) + [0xFF, 13, 10, 0]
     /// The letters that stand for the bytes 8 to 13 behind a backslash.

@@ -2,7 +2,8 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-/// Writes the data of `COPY … TO`, with one message for each row.
+/// Encodes the rows that a PostgreSQL client downloads with `COPY … TO STDOUT`, in the text, CSV or binary format. Each
+/// row becomes one CopyData message. The connection calls `begin`, then `append` for each batch, and then `end`.
 struct CopyWriter {
     private let layout: RowLayout
     private let options: CopyOptions

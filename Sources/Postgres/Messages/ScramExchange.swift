@@ -3,7 +3,10 @@ internal import FoundationEssentials
 package import NIOCore
 package import Session
 
-/// The server's side of SCRAM-SHA-256 (RFC 5802 and 7677), with or without channel binding.
+/// Checks the password of a PostgreSQL client without the password crossing the network. This is the server's side of
+/// SCRAM-SHA-256 (RFC 5802 and 7677): ``StartUp`` passes the client's two messages to ``begin(_:)`` and ``end(_:)``,
+/// and sends back their results. Over TLS, the client may also tie its proof to the server's certificate (*channel
+/// binding*).
 package struct ScramExchange {
     private static let plain: String = "SCRAM-SHA-256"
     private static let bound: String = "SCRAM-SHA-256-PLUS"

@@ -93,7 +93,7 @@ final class AddedColumnsParser: RecordParser {
         }
     }
 
-    /// Reads some added columns of the accepted records. The values lack the rows whose numbers are among the misfits.
+    /// Reads some added columns of the accepted records. The values lack the rows that `schemaMismatches` lists.
     private func read(_ columns: [Int]) -> (values: [Column], schemaMismatches: [Int]) {
         if parsers[columns] == nil {
             parsers[columns] = Self.parser(of: columns, in: table)

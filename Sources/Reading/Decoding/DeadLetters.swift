@@ -1,5 +1,6 @@
-/// Collects the records of a batch that a table refuses (its *dead letters*), each with the reason, so that users can
-/// query them. The rows have the columns ``TableSchema/deadLetterColumns``.
+/// A table refuses a record that is malformed, too large, late, or dated too far ahead. Such a record is not lost: it
+/// becomes a *dead letter*, which users can query together with the reason. ``SourceDecoder`` collects the dead letters
+/// of one batch here, as rows with the columns ``TableSchema/deadLetterColumns``.
 final class DeadLetters {
     enum Reason: String {
         case malformed, skew, late

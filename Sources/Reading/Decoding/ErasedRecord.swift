@@ -1,8 +1,9 @@
-/// Makes the placeholder that replaces an erased record in the log. The placeholder has no value, and its key consists
-/// of markers.
+/// A user can erase records from the log for good, for example to delete personal data. But each record has also helped
+/// to decide which later records are late. If it simply vanished, reading the log again could accept records that were
+/// refused the first time.
 ///
-/// The markers keep the record's origin and event time. Without them, a replay could accept later records that were
-/// refused as late.
+/// So an erased record is replaced by a placeholder without a value, whose key this type makes. The key holds only
+/// control entries (``RecordMarker``), which keep the record's event time and the id of its sender.
 package enum ErasedRecord {
     /// The key that takes the place of a record of these tables.
     package static func key(replacing key: [UInt8]?, _ value: [UInt8]?, appendTime: Int64, tables: [TableSchema])

@@ -1,4 +1,6 @@
-/// Computes the generated columns of a table's rows.
+/// Computes the columns that a table declares as `GENERATED ALWAYS AS (…)`, which incoming records do not contain.
+/// ``SourceDecoder`` calls it for each parsed batch, and refuses the rows whose expression fails or gives a forbidden
+/// NULL. A record that deletes a row (a *tombstone*) needs only its key, and may state a generated key directly.
 struct GeneratedColumns {
     private let table: TableSchema
     /// The expression of each generated column. It reads the table's columns, and a last column that is true for

@@ -1,5 +1,7 @@
-/// The slow path of the JSON decoder. The decoder in C calls back to this class for the values that it cannot convert
-/// itself. Strings are read as the input text of the column's type, arrays element by element, and jsonb unchanged.
+/// A table's records are parsed by a fast decoder in C, which knows only the common types and spellings. For any other
+/// value, such as a range, a nested array or an unusual date, the decoder calls back to this class. It converts the
+/// value to the column's type, or returns an error message. Strings are read as SQL's input text for the type, and
+/// arrays element by element. ``TextRecordParser`` installs the callback.
 final class JSONValueReader {
     private let columns: [(type: DataType, modifier: TypeModifier?)]
     /// Reads text by the lenient rules. nil for the first reading rules.

@@ -1,10 +1,14 @@
-/// Tracks the event times of one partition of a table, to compute its watermark and to decide which records are late.
-/// An *origin* is a sequence of records that its sender keeps in order, such as a file. A partition may mix several
-/// origins, so each has its own highest time.
+/// A table refuses a record as *late* if its event time is too far behind the records before it. But one partition of
+/// the log may mix several senders, and a fast sender must not make a slow sender's records late. So this type tracks
+/// the highest event time of each *origin*: a sequence of records that its sender keeps in order, such as a file.
+/// ``SourceDecoder`` keeps one value for each partition, and snapshots store it.
 ///
-/// A record is judged by the highest time of its origin, or by the *floor* if that is higher. The floor is the
-/// partition's watermark. It follows the slowest of the origins that were announced, and the ``RecordMarker``s that
-/// name a floor. Until the first marker, all records are of the unnamed origin, whose highest time is the watermark.
+/// The type also computes the partition's *watermark*, here called the *floor*: the time that all origins are taken to
+/// have reached. A record is judged by its origin's highest time, or by the floor if that is higher.
+///
+/// Control entries in the log (*marks*, see ``RecordMarker``) name each record's origin, *announce* origins that must
+/// be waited for, and raise the floor. The floor also follows the slowest announced origin. Until the first mark, all
+/// records belong to one unnamed origin, whose highest time is the watermark.
 ///
 /// No verdict depends on where batches begin and end. `Int64.min` stands for no time.
 package struct Origins: Hashable, Sendable {
@@ -51,7 +55,8 @@ package struct Origins: Hashable, Sendable {
     package private(set) var recent: Recent?
     /// Whether its writer has no more records for this partition.
     package private(set) var hasEnded: Bool = false
-    /// nil unless the table has ``TableSchema/timeRules``. It has one element, because that holds other origins.
+    /// nil unless the table has ``TableSchema/timeRules``. It is an array of one element, because a ``RuleProgress``
+    /// itself contains `Origins`, and a struct cannot contain itself.
     var progress: [RuleProgress]?
     /// Whether ``RecordMarker/loaded`` has come. Only a table that waits for that mark notes it.
     package internal(set) var isLoaded: Bool = false
@@ -204,7 +209,7 @@ package struct Origins: Hashable, Sendable {
     }
 }
 
-/// Reports and snapshots may have thousands of origins, so these are one text, with the current one first.
+/// Reports and snapshots may have thousands of origins, so all entries are encoded as one text, the current one first.
 extension Origins: Codable {
     private struct Stored: Codable {
         var origins: String

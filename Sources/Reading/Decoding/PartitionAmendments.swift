@@ -1,5 +1,9 @@
-/// Applies the corrections of a table's history (``Amendment``) to one partition while its records are decoded. It
-/// drops the rows of *void* records, and tells which records are *admitted* whatever their event time is.
+/// Users can correct a table's past, but the log is append-only. So a correction (an ``Amendment``) only lists the
+/// offsets of records that no longer count (*void*), and of records that count even if they are late (*admitted*).
+///
+/// ``SourceDecoder`` uses this type to apply those lists while it reads one partition: to drop the rows of void
+/// records, to let admitted records pass, and to keep the watermark from passing admitted records that are still to
+/// come. ``Replacement``, below, encodes the corrected row that is appended for a void record.
 package struct PartitionAmendments: Sendable {
     private let void: [Range<Int64>]
     /// The void records without those that were only dismissed. A sink of dead letters may have written a dismissed
@@ -60,7 +64,8 @@ package struct PartitionAmendments: Sendable {
 
 /// A record that takes the place of a void one. It counts only for a table whose amendment admits it.
 ///
-/// It has no value. Its key is `0xFF`, `M`, `a`, and the row as the log holds it. So all others take it for a mark.
+/// The record has no value. Its key is `0xFF`, `M`, `a`, and the row as the log holds it. That is the prefix of a
+/// ``RecordMarker``, so all other tables take the record for a control entry and make no row of it.
 package enum Replacement {
     private static let prefix: [UInt8] = [0xFF, UInt8(ascii: "M"), UInt8(ascii: "a")]
 

@@ -1,7 +1,8 @@
-/// The log key of a record whose row had another primary key before. Tables ignore this key, but an erasure uses it to
-/// find the row's earlier records.
+/// When a user erases a row for good, all its earlier records must go too, even those from before an update changed the
+/// row's primary key. So the record of such an update carries a hash of the previous primary key, in the key field that
+/// every log record has. This type encodes and decodes that field. Only erasures use it, and tables ignore it.
 ///
-/// It consists of `0xFF`, `K`, and a hash of the previous primary key in eight bytes, little-endian.
+/// The field consists of `0xFF`, `K`, and the hash in eight bytes, little-endian.
 package enum PreviousKey {
     private static let prefix: [UInt8] = [0xFF, UInt8(ascii: "K")]
 

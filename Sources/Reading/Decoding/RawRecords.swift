@@ -1,5 +1,6 @@
-// The input and the output of decoding: a borrowed batch of a partition's records (`RawRecords`), and the rows, dead
-// letters and counts that a table makes of it (`SourceBatch`).
+// The input and the output of `SourceDecoder`, which turns the records of the log into a table's rows. `RawRecords` is
+// a batch of undecoded bytes, and `RecordValues` holds values that were parsed already. `SourceBatch` is the result:
+// the accepted rows, the refused records (*dead letters*), and their counts.
 
 /// Consecutive records of one partition in memory: key 0, value 0, key 1, value 1, and so on, without gaps.
 ///
@@ -54,6 +55,7 @@ package struct SourceBatch: Sendable {
     package var malformed = 0
     /// How many records do not belong to this table.
     package var skipped = 0
-    /// If records truncate the table, what takes the place of ``rows``: these, and the truncations between them.
+    /// Set if records truncate the table. It is then used instead of ``rows``, and has the same rows in several
+    /// batches, with a batch for each truncation between them.
     package var parts: [Delta]?
 }

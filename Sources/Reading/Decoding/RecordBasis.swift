@@ -1,7 +1,8 @@
-/// The key of a record that an `UPDATE` has computed from an earlier one. If a later record has replaced that row
-/// meanwhile, the table keeps the later one.
+/// An `UPDATE` reads a row, computes the new row, and appends that to the log. If another record replaces the row in
+/// between, the update must not overwrite the newer values. So the update's record names the offset of the record that
+/// it was computed from, its *basis*, and the table ignores the update if it has a later row.
 ///
-/// It is `0xFF`, `B`, and the earlier record's offset, in eight bytes with the lowest first.
+/// This type encodes the basis in the record's key, as `0xFF`, `B`, and the offset in eight bytes, little-endian.
 package enum RecordBasis {
     private static let letter: UInt8 = UInt8(ascii: "B")
 

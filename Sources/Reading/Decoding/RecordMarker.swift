@@ -1,6 +1,7 @@
-// Control information that travels in the keys of the log's records: which sender a record comes from, how far the
-// watermark may advance, that a table is truncated, and so on. Because these *marks* are in the log, a replay sees them
-// at the same offsets and reaches the same rows.
+// Besides rows, a source must tell its table other things: which sender a record comes from, that a sender has
+// finished, how far event time has advanced (the *watermark*), or that the table was truncated. This file defines these
+// control entries, called *marks*, and encodes them in the keys of the log's records. Because the marks are in the log,
+// reading it again meets them at the same offsets and gives the same rows.
 
 /// A sequence of records that its sender keeps in order: a Kafka partition, a file, a sender with a name.
 package struct Origin: Hashable, Sendable {
@@ -31,13 +32,15 @@ package enum RecordMarker: Equatable, Sendable {
     case only(Origin)
     /// The origin holds back the watermark, even before its first record.
     case begin(Origin)
-    /// A floor may pass this announced origin, until its next record.
+    /// The origin is silent. Until its next record, a `floor` mark may move the watermark past it.
     case idle(Origin)
     /// The origin has no more records.
     case end(Origin)
-    /// The watermark goes on to this time. It is for the tables whose event time is in a column with this name.
+    /// The watermark advances to this time. This applies to the tables whose event time column has a name with this
+    /// hash.
     case floor(column: UInt64, time: Int64)
-    /// As if a record of this time had come. It is for the same tables, in a partition whose records name no origins.
+    /// Acts as if a record of this time had come, in a partition whose records name no origins. `column` is as in
+    /// `floor`.
     case reach(column: UInt64, time: Int64)
     /// The rows that came from this partition go.
     case truncate
@@ -51,11 +54,11 @@ package enum RecordMarker: Equatable, Sendable {
     /// The source's first load of this partition is complete. See ``TableSchema/waitsForLoad``. It also ends a
     /// ``hold``.
     case loaded
-    /// A table that a view looks up has become incomplete, so the later events of its connection wait. In that table,
-    /// the mark says from when. In a table of events, it keeps the watermark where it is, so that no window closes
-    /// without them.
+    /// A table that a view looks up has become incomplete and must be copied again, so later events from the same
+    /// database connection wait. In the incomplete table, the mark says since when. In a table of events, the mark
+    /// keeps the watermark where it is, so that no window closes without the waiting events.
     case hold
-    /// During a ``hold``: the rest of this append is what a second copy has found.
+    /// During a ``hold``: the remaining records of this append are the rows found by copying the table again.
     case copy
 
     private static let prefix: [UInt8] = [0xFF, UInt8(ascii: "M")]

@@ -1,5 +1,8 @@
-/// Tracks which rule for event times applies to the records that a ``SourceDecoder`` is reading. Only a table whose
-/// rules have changed over time (``TableSchema/timeRules``) needs it.
+/// A user can change a table's time column, or how late a record may be. Each record must still be judged by the rule
+/// that applied when it was appended, so the table keeps all its rules (``TableSchema/timeRules``).
+///
+/// For such a table, ``SourceDecoder`` uses this class to find the rule for each batch. If that rule's time column no
+/// longer exists, the class also supplies a second decoder that can read the column from the records.
 final class RuleHistory {
     let rules: PartitionTimeRules
     /// The rule of the batch that is being judged.

@@ -1,6 +1,9 @@
-// Carries a partition's watermark across changes of its table's rules for event times. When the lateness or the time
-// column changes at some offset, windows that were closed must stay closed. So the reader remembers which times the
-// earlier rules have already made late.
+// A view closes a time window once the table's *watermark* shows that all further records for the window would be
+// refused as late. A user may then allow more lateness, or choose another time column, which starts a new *rule* at
+// some offset of the log. Windows that were closed must stay closed all the same.
+//
+// So the decoder of each partition remembers which times the earlier rules have made late (`RuleProgress`).
+// `PartitionTimeRules` carries that state from one rule to the next, and computes the watermark that operators see.
 
 /// How far a partition has come through the ``TableSchema/timeRules`` of its table, and what the former rules have
 /// left. `Int64.min` stands for no time.
@@ -13,9 +16,9 @@ struct RuleProgress: Hashable, Sendable, Codable {
     var earliest: Int64 = .min
     /// Like `earliest`, but for the rule's ``TimeRule/closedColumn``.
     var closed: Int64 = .min
-    /// While the rule has another column than the table: what the accepted records say about the table's own column,
-    /// and the name of that column. No verdict depends on it. It tells the driver where the watermark of the next rule
-    /// can begin.
+    /// While the rule uses another column than the table's definition: the times that the accepted records have in the
+    /// table's own column, and that column's name. No verdict depends on them. They tell the node that adds the next
+    /// rule where that rule's watermark can begin.
     var ownTimes: Origins?
     var ownName: String?
 }

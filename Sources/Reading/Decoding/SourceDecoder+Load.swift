@@ -1,8 +1,11 @@
 internal import Dataflow
 
-// Makes joins wait while a source is still copying a table from another system. The source writes marks into the log
-// that say when its first load is complete, and when it must copy the table again. The decoder turns these marks into
-// watermarks: a table with a key has none until it is loaded, and afterwards a `LoadWatermark` if it has no event time.
+// Events that are joined with a table from a database must wait while that table is still being copied, or they would
+// miss their partners. The source writes control entries (*marks*) into the log: `loaded` when the copy is complete,
+// `hold` when the table must be copied again, and `copy` before the rows of that new copy.
+//
+// This file turns the marks into *watermarks*, the times by which joins decide whether to wait. A table with a key has
+// no watermark until it is loaded. Afterwards it has an artificial `LoadWatermark` if it has no event time.
 
 extension SourceDecoder {
     /// A record that is ``RecordMarker/loaded``, ``RecordMarker/hold`` or ``RecordMarker/copy``, with its number in its
@@ -49,8 +52,9 @@ extension SourceDecoder {
         }
     }
 
-    /// Returns the watermark of the records from each number on. Only the records of a copy tell the hold's time,
-    /// because a change that the database has committed meanwhile counts from its own.
+    /// Returns the watermarks of the batch, each with the number of the first record that has it. Only the rows of the
+    /// new copy get the time of the hold, because a change that the database has committed meanwhile counts from its
+    /// own time.
     private func followHolds(_ marks: [LoadMarker], _ records: RawRecords) -> [(start: Int, watermark: Int64)] {
         var current: Int64 {
             (origins.copyTime == records.appendTime ? origins.heldWatermark : nil) ?? LoadWatermark.complete

@@ -5,9 +5,9 @@ extension SourceDecoder {
     /// Deletes the row that a refused record was meant to replace, in a Kafka topic that is read in place. Returns
     /// whether it could.
     ///
-    /// A copy of a topic has a tombstone before such a record. In place, no record can be added. So the tombstone is
-    /// the record itself if its key's columns can be read, and else the key that the topic's reader has given the
-    /// record.
+    /// When a topic is copied into the log, a deletion (a tombstone) is added before such a record. Nothing can be
+    /// added to a topic that is read in place. So the refused record itself serves as the tombstone if its key's
+    /// columns can be read. Otherwise the key that the topic's reader has given the record does.
     func deleteRow(
         ofRefused value: UnsafeRawBufferPointer, key: UnsafeRawBufferPointer, at index: Int, _ parser: any RecordParser
     ) -> Bool {

@@ -1,5 +1,8 @@
-// Computes a partition's watermark, and handles the records of a table whose rule for event times (the column, the
-// lateness or the skew) was changed. Each record is accepted or refused by the rule that held at its offset, even if
+// The part of a table's decoder that reports the *watermark*: the event time that a partition has reached, by which
+// views close their windows.
+//
+// It also handles tables whose rule for event times was changed by a user: the time column, how late a record may be,
+// or how far ahead of the clock. Each record is accepted or refused by the rule that applied at its offset, even if
 // that rule used another column. See `TableSchema.timeRules`.
 
 extension SourceDecoder {

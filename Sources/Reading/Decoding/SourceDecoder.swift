@@ -1,12 +1,11 @@
-/// Turns the records of one partition into rows of one table, and turns the records that it refuses into dead letters.
-/// The result for a record depends only on that record and those before it, so a replay gives the same rows.
+/// Turns the raw records of one partition of the log into typed rows of one table. A refused record becomes a *dead
+/// letter*, which users can query with the reason. The result for a record depends only on that record and those before
+/// it, so reading the log again gives the same rows.
 ///
-/// Each record is checked once, in this order. It must be small enough (``TableSchema/recordBytesMax``). All declared
-/// columns must decode. Its event time must be within the allowed skew of its append time. Its event time must also be
-/// within the allowed lateness of the highest event time that was accepted before (``Origins``).
-///
-/// Only accepted records raise that highest time. Tombstones are never too early or too late, and upsert tables accept
-/// late records.
+/// Each record is checked once, in this order. It must be small enough (``TableSchema/recordBytesMax``), and all
+/// columns must decode. Its event time must not be too far ahead of its append time (*skew*), nor too far behind the
+/// highest time accepted before (*lateness*, see ``Origins``). Deletions (*tombstones*) pass both time checks, and
+/// tables with a primary key accept late records. A record's key may hold control entries (*marks*, ``RecordMarker``).
 package final class SourceDecoder {
     package internal(set) var schema: TableSchema
     package let partition: Int

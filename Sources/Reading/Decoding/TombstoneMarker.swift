@@ -1,6 +1,8 @@
 internal import CRecords
 
-/// The mark that deletes a row of an upsert table: a JSON line `{"_deleted": true, …}` with the key's columns.
+/// To delete a row from a table with a primary key, a client sends a JSON record with the key's columns and a special
+/// field, as in `{"_deleted": true, "id": 7}`. Such a record is a *tombstone*, and the field is its *mark*. This type
+/// detects the mark in incoming records, and chooses the name under which sinks write it for removed rows.
 package enum TombstoneMarker {
     package static let name = "_deleted"
     /// What sinks write if a column has the usual name. Of two marks in a record, the last one counts.

@@ -1,4 +1,6 @@
-/// Turns the titles and field names of a file into column names that SQL statements can use.
+/// When Dataprism proposes a table for a user's file, titles such as `Order ID` must become column names such as
+/// `order_id`. This type makes those names, keeps them short enough and distinct, and quotes the ones that SQL
+/// reserves.
 package enum ColumnName {
     /// The longest name that a statement may have.
     static let bytesMax: Int = DerivedName.bytesMax

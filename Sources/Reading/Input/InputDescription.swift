@@ -1,5 +1,7 @@
-/// Describes a file from a sample of its beginning. It proposes a table for the file, and says how the file would be
-/// read.
+/// Saves users from writing `CREATE TABLE` by hand for a file, as in `dataprism describe`. From a sample of the file's
+/// beginning, this type detects JSON, CSV or plain lines, and proposes columns, types and options, with findings to
+/// show the user. Callers can then widen the types if later rows do not fit. The guessing for each format is in
+/// `InputDescription+CSV.swift` and `InputDescription+JSON.swift`.
 package struct InputDescription: Sendable {
     package struct Column: Sendable {
         /// The name as a statement writes it, with quotes if needed.

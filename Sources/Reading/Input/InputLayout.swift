@@ -1,6 +1,10 @@
-/// How the records of one file or request are arranged in its text, and which part of a record belongs to which column.
+/// Files and requests for the same table can be written differently: with commas or semicolons, with or without a
+/// header, as JSON lines or as one array. An `InputLayout` records these facts for one input, including which field
+/// belongs to which column.
 ///
-/// The table's ``RecordFormat`` finds it before the first record is appended. It is stored with the positions in files.
+/// The table's ``RecordFormat`` detects the layout from the first bytes, and its reader follows it. A file source
+/// stores the layout with its position, so that it can go on in the middle of a file. *The first rules*, below, are the
+/// parsing rules that tables from the earliest versions of Dataprism keep.
 package struct InputLayout: Hashable, Sendable, Codable {
     package enum Shape: String, Hashable, Sendable, Codable {
         /// Each line is one record.

@@ -1,7 +1,9 @@
 internal import CRecords
 
-/// Reads the text of a value by the lenient rules: first as PostgreSQL does, then as people and spreadsheets write
-/// dates and numbers. An ambiguous text is refused until an option says which reading is meant.
+/// People and spreadsheets write values such as `17.03.2026` or `1.234,50`, or a time as seconds since 1970, which
+/// SQL's own parser would refuse. This type converts such a field to its column's type, for ``JSONValueReader``. It
+/// accepts PostgreSQL's spellings as well. An ambiguous text, such as `05/01/2026`, is refused with advice until an
+/// option of the table says which reading is meant.
 struct InputText {
     private let options: ReadingOptions
     private let takesHourForYear: Bool

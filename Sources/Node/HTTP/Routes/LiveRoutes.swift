@@ -5,7 +5,8 @@ internal import NIOCore
 internal import ServiceLifecycle
 internal import Session
 
-/// The route `/live`, which opens one WebSocket for all live queries of a web page. ``LiveConnection`` then serves it.
+/// A web page that shows live data follows several queries, whose results are sent again as they change. This route,
+/// `/live`, opens one WebSocket for all of the page's queries, and hands it to a ``LiveConnection``.
 ///
 /// A browser cannot give a WebSocket a header, and a token must not stand in an address. So the route needs no log-in,
 /// and the client's first message has its token.

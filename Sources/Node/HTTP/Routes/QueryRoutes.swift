@@ -8,14 +8,18 @@ internal import SQL
 internal import Session
 internal import Synchronization
 
-/// The routes that read and run SQL: `/sql` for statements, `/queries` for named queries, and `/views` for the rows of
-/// views.
+/// The HTTP routes through which applications run SQL and read results: `/sql` runs statements, `/queries/{name}` runs
+/// a query that is stored under a name, `/views` lists the views, and `/views/{view}` returns the rows of one view.
+///
+/// A request usually gets its own SQL session, but a simple look-up by key is answered without one. This type also
+/// parses the parameters that say how fresh an answer must be. For example, `after` takes the token that an earlier
+/// write has returned, and makes the query wait until the views include that write.
 struct QueryRoutes {
     let sessions: Sessions
     let runtime: NodeRuntime
     let bodies: BodyReader
 
-    /// The most seconds that a client may ask for, both to wait for an epoch and for a whole answer.
+    /// The most seconds that a client may ask for: first to wait for fresh rows, and second for a whole answer.
     static let waitSecondsMax = 300
     private static let querySecondsMax = 3600
     static let namedPath: String = "/queries/{name}"

@@ -10,8 +10,12 @@ internal import Log
 internal import Reading
 internal import Session
 
-/// The route `/topics/{topic}/records`, through which clients push records. Small, plain pushes usually take the
-/// ``PushShortcut`` instead.
+/// The route `POST /topics/{topic}/records`, through which applications send data to a table. Such a request is called
+/// a *push*, and a *topic* is the table's part of the log, the durable store of all records.
+///
+/// The route checks the client's rights or the webhook's signature, unpacks the body, splits it into records and
+/// appends them to the log. The answer says how many records were accepted or refused. Small, plain pushes usually
+/// bypass this route and take the faster ``PushShortcut``.
 struct RecordRoutes {
     let sessions: Sessions
     let runtime: NodeRuntime

@@ -9,7 +9,9 @@ internal import NIOCore
 internal import SQL
 internal import Session
 
-/// The routes that report how the node is doing: `/status`, `/healthz`, `/readyz` and `/metrics`.
+/// The HTTP routes with which operators, load balancers and monitoring find out how a node is doing. `/healthz` says
+/// that the process is alive, and `/readyz` that it can answer queries. `/status` describes the tables, views and sinks
+/// as JSON, and `/metrics` gives measurements in Prometheus's text format.
 struct StatusRoutes {
     let runtime: NodeRuntime
     let link: ClusterLink?

@@ -3,7 +3,7 @@
 final class CSVMessageReader: RecordReader {
     private let table: TableSchema
     private let reader: CSVReader
-    /// The indexes of the given columns, in the table's order.
+    /// The indexes of the columns that the connector fills, in the table's order.
     private let givenOrder: [Int]
     /// Reads a key of several columns, which is a line of its own. nil if the table's rules refuse that.
     private let keyReader: CSVReader?

@@ -1,8 +1,10 @@
 internal import CRecords
 internal import Glibc
 
-/// Converts CSV into the form that the log holds: comma-separated values in the order of the table's columns, with
-/// decimal points and ISO dates.
+/// Users send CSV in many dialects: with semicolons, decimal commas, local dates, or columns in another order. The log
+/// stores only one: comma-separated values in the order of the table's columns, with decimal points and ISO dates. This
+/// reader converts each incoming record to that form before it is appended, following the ``InputLayout`` that was
+/// detected for the file or request. A record that cannot be converted is stored as refused, with the reason.
 final class CSVReader: RecordReader {
     typealias Outcome = RecordBuilder.Outcome
 

@@ -1,4 +1,8 @@
-/// The CSV format of records: comma-separated values as in RFC 4180, and in the variants that people write.
+/// Implements `format = 'csv'` for tables and sinks: RFC 4180, and the variants that people write. This type declares
+/// the format's options, and chooses the classes that do the work: detecting a file's dialect, converting input for the
+/// log, parsing the log's records, and writing rows for sinks.
+///
+/// A table keeps the parsing rules of the software that created it. *The first rules* are the oldest and strictest.
 package struct CSVRecordFormat: LogForm {
     package init() {}
 
@@ -78,7 +82,7 @@ package struct CSVRecordFormat: LogForm {
 
     // MARK: In the log
 
-    /// A record that begins with it goes on as a JSON object.
+    /// A record in the log that begins with this byte continues as a JSON object, and not as a line of CSV.
     package static var objectMark: UInt8 { NamedFields.mark }
 
     package func parser(for table: TableSchema) -> any RecordParser {

@@ -1,4 +1,6 @@
-/// Writes rows as CSV that tables and PostgreSQL's `COPY` read back. NULL is an empty field.
+/// Encodes the rows of a sink with `format = 'csv'`, so that Dataprism's tables and PostgreSQL's `COPY` can read them
+/// back. NULL is an empty field. If rows can be removed, a last column says whether each line is a removal. The writer
+/// also makes the header and the keys of messages, and can keep spreadsheets from running texts as formulas.
 final class CSVWriter: RowWriter {
     private let output: FormatOutput
     /// The places of the key's columns within the key, in the order of the columns.

@@ -1,5 +1,8 @@
-/// Parses CSV for tables that use the first version of the reading rules. A record is one line of comma-separated
-/// values in the order of the columns, with quotes as in RFC 4180. An empty field without quotes is NULL.
+/// The strict CSV parser for tables that were created by the earliest versions of Dataprism. A table keeps its original
+/// parsing rules, so that reading its log again gives the same rows. Newer tables use ``TextRecordParser``.
+///
+/// A record is one line of comma-separated values in the order of the columns, with quotes as in RFC 4180. An empty
+/// field without quotes is NULL.
 final class FirstCSVParser: RecordParser {
     private let columns: [ColumnSchema]
     private let primaryKey: [Int]

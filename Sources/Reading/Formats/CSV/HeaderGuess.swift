@@ -1,4 +1,6 @@
-/// Guesses which records of a CSV file name its columns, when no table says what the columns are.
+/// When Dataprism proposes a table for an unknown CSV file (``InputDescription``), it must find the column names first.
+/// The file may have no header, a title above the header, or a header of two rows, such as names above units. This type
+/// guesses which lines are the header, mainly by looking for words above columns of numbers or dates.
 struct HeaderGuess {
     /// The records that name the columns: none, one or two. Those above them are a title.
     private(set) var rows: Range<Int> = 0..<0

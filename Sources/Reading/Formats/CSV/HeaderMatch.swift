@@ -1,4 +1,7 @@
-/// Matches the names in a header with the columns of a table.
+/// The header of a user's CSV file rarely spells the table's columns exactly: it may say `Order ID` for `order_id`, or
+/// have another order. This type finds the field for each column, and lists the names that are missing, unknown or
+/// repeated. ``CSVLayoutFinder`` uses the result to decide whether a line is the header, and how to read the lines
+/// below.
 struct HeaderMatch {
     /// For each column, the number of its field; nil if no name matches.
     private(set) var fields: [Int?]
@@ -73,7 +76,8 @@ struct HeaderMatch {
             let above: String = index < upper.count ? trimmed(upper[index]) : ""
             let below: String = index < lower.count ? trimmed(lower[index]) : ""
             if !above.isEmpty || below.isEmpty { group = above }
-            // A sign such as % leaves nothing in a name, and the names are what tells a table of the second row.
+            // A sign such as % would vanish from the column's name. It becomes a word, because a table recognizes the
+            // second row of the header only by the names of its columns.
             let part: String = below == "%" ? "percent" : !below.isEmpty && word(below).isEmpty ? "unit" : below
             return [group, part == group ? "" : part].filter { !$0.isEmpty }.joined(separator: " ")
         }

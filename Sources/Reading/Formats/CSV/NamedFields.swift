@@ -1,5 +1,9 @@
-/// Lets all versions of a table read each other's CSV records. A line of CSV in the log has the columns of the table's
-/// first version. A version with other columns writes ``mark`` and a JSON object instead of a line.
+/// The log stores a CSV record without column names, so its fields only make sense for the columns that the table had
+/// at first. After a user adds, drops or renames columns, old and new versions of the table must still read the same
+/// log.
+///
+/// So a plain line always means the first version's columns, and a version with other columns writes the byte ``mark``
+/// and a JSON object instead. This class converts a line into such an object, with a name for each field.
 final class NamedFields {
     /// The first byte of a record that is a JSON object. No UTF-8 text begins with this byte.
     static let mark: UInt8 = 0xFE

@@ -1,4 +1,6 @@
-/// Keeps spreadsheets from running the texts of a CSV file as formulas.
+/// A spreadsheet that opens a CSV file runs a cell such as `=HYPERLINK(…)` as a formula, so exported data from
+/// strangers can attack whoever opens it (CSV injection). This type recognizes such texts, so that ``CSVWriter`` can
+/// put an apostrophe before them.
 package enum SpreadsheetText {
     /// An apostrophe before a cell's text tells spreadsheets that the cell is plain text.
     package static let mark: UInt8 = UInt8(ascii: "'")

@@ -1,6 +1,8 @@
-/// Renames the fields of JSON records from a table's present column names to the names that its previous version knows.
+/// After a user renames a column, clients send JSON records with the new name. But the table's previous version reads
+/// the same log and knows only the old name, while the new version accepts both. So this type changes the new field
+/// names in a record back to the old ones, which both versions can read.
 package struct FieldRenaming: Sendable {
-    /// As they stand between quotes: the present names, and the former ones.
+    /// Maps each present name to the former one. Both are spelled as they stand between the quotes in JSON.
     private var names: [[UInt8]: [UInt8]] = [:]
     /// The present names that may also come in another letter case, by their lower case.
     private var looseNames: [[UInt8]: [UInt8]] = [:]

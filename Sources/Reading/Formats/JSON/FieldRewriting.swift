@@ -1,6 +1,7 @@
-/// Rewrites records that were made for one version of a table so that its next version reads them correctly: fields get
-/// their columns' new names, and the fields of dropped columns are removed. It matches only exact names, as statements
-/// write them.
+/// A transaction may insert rows and then alter their table before it commits. If it drops a column, or gives a
+/// column's name to another one, the altered table would misread the pending records. This type rewrites those JSON
+/// records: fields get their columns' new names, and the fields of dropped columns are removed. It matches only exact
+/// names, as SQL statements write them.
 package struct FieldRewriting: Sendable {
     /// For each field that the former version reads, its next name. Both are as they stand between quotes.
     private var names: [[UInt8]: [UInt8]] = [:]

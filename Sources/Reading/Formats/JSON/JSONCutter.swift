@@ -1,4 +1,6 @@
-/// Finds the JSON values of a file or request: one in each line, or in any lines one after another.
+/// Splits the text of a JSON file or request into records, without parsing them. Usually each line is one record. If
+/// the ``InputLayout`` says that objects span several lines or stand in an array, the cutter matches braces instead,
+/// and after a broken object it goes on with the next one.
 package struct JSONCutter: Sendable {
     package typealias Chunk = RecordCutter.Chunk
 

@@ -1,4 +1,7 @@
-/// Finds out from the beginning of a file or request how its JSON objects are arranged.
+/// Users send JSON as one object per line, as an array, or as objects that span several lines, and need not say which.
+/// This type looks at the beginning of a file or request, and returns the ``InputLayout`` by which ``JSONCutter``
+/// splits it. It also adds notes for the user about likely mistakes, such as CSV sent to a JSON table, or a misspelled
+/// field.
 package struct JSONLayoutFinder {
     private let schema: TableSchema
     private let sample: UnsafeRawBufferPointer

@@ -1,4 +1,6 @@
-/// The JSON format of records, in which each row is one JSON object.
+/// Implements `format = 'json'`, the default for tables and sinks, in which each row is one JSON object. The file has
+/// the reader that prepares incoming objects for the log, and the writer for sinks, which marks a removed row with
+/// `"_deleted": true`. The log itself stores records as JSON, so this type also supplies their parser and encoder.
 package struct JSONRecordFormat: LogForm {
     package init() {}
 
