@@ -1,7 +1,9 @@
 internal import Dataflow
 package import Log
 
-/// Where the dataflow of one generation runs: its nodes, their workers, and the owner of each vnode.
+/// Says which worker thread on which node is responsible for which keys. Keys are hashed into a fixed number of ranges,
+/// called *vnodes*, and each vnode has one owning worker. A placement is made for each *generation*: a numbered
+/// assignment of work, which lasts until a node comes, goes or fails.
 ///
 /// Workers are numbered across all nodes. All workers of a generation use the same placement. So they agree on which
 /// worker gets a row and which one reads a partition.

@@ -2,8 +2,10 @@ package import Lake
 package import Log
 internal import Synchronization
 
-// The index of the archive, which keeps a topic's old records as Parquet files. Readers use the index to find the file
-// with an offset that the log no longer has. A segment is one file's range of offsets in one partition.
+// The archive keeps a table's old records as Parquet files, so that the event log can delete them. A reader that needs
+// such a record must then find the right file. This file is the index for that: it lists the archive's segments, each
+// of which is one file's range of offsets in one partition of a topic (a table's part of the log). The index is itself
+// stored in the log, so that all nodes share it.
 
 /// The archived segments of one topic, and the description of its Iceberg table.
 package struct ArchivedTopic: Sendable {

@@ -1,8 +1,12 @@
 package import Lake
 
+// A node that is started with `--archive` moves the old records of its tables out of the event log, into Parquet files
+// in a folder or a bucket. These protocols are the interface to that storage, and to the Iceberg tables through which
+// other engines can query the same files.
+
 /// The storage that `--archive` points to. Each log has a folder there, with a subfolder for each of its topics.
 package protocol ArchiveLocation: Sendable {
-    /// The folder of this log. A copy of the log has another one.
+    /// The folder of this log. A log that was restored from this log's backup has another folder.
     var home: String { get }
     var files: any FileStore { get }
 
@@ -12,10 +16,11 @@ package protocol ArchiveLocation: Sendable {
 
 /// Publishes the archived files of a topic as an Iceberg table, for other engines to read. Calls come one at a time.
 package protocol ArchiveTable: Sendable {
-    /// Commits a snapshot with just these files, unless the newest one has them, and expires the snapshots that were
-    /// replaced before a time. Returns the names of the files that any snapshot still has.
+    /// Commits an Iceberg snapshot with just the files of `segments`, unless the newest snapshot has them already, and
+    /// expires the snapshots that were replaced before `time`. Returns the names of the files that any snapshot still
+    /// has.
     ///
-    /// - Parameter edition: while it stays the same, so do the rows of each record.
+    /// - Parameter edition: changes whenever the same records may give other rows.
     func show(
         _ segments: [ArchiveSegment], as fields: [LakeField], edition: UInt64, expiringBefore time: Int64,
         statistics: @Sendable (ArchiveSegment) async throws -> FileStatistics

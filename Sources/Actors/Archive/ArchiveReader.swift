@@ -2,8 +2,12 @@ package import Lake
 internal import Log
 internal import Synchronization
 
-/// Reads the archive's files for all readers of a node. It caches footers and prefetches ahead of each reader, so that
-/// a scan pays the bucket's latency only once.
+/// Reads old records that have left the event log for the archive, where they are Parquet files, usually in a bucket.
+///
+/// Each request to a bucket takes long, and a replay or a scan reads many row groups in order. So this class caches the
+/// files' footers and prefetches the next row groups for each reader, and a scan pays the bucket's latency only once.
+/// It decodes on threads of its own. All readers of a node share one instance, through ``ArchivedLog``. A *segment* is
+/// one file's range of offsets in one partition.
 package final class ArchiveReader: Sendable {
     private struct Fetch: Hashable {
         let path: String
@@ -118,7 +122,8 @@ package final class ArchiveReader: Sendable {
         }
     }
 
-    /// Begins to fetch a footer, unless that was done.
+    /// Returns the task that fetches a file's footer, and the opened file if the footer has arrived. It starts the task
+    /// unless the cache has one.
     private func footer(_ segment: ArchiveSegment, _ folder: String) -> (
         task: Task<SegmentFile, any Error>, file: SegmentFile?
     ) {

@@ -3,7 +3,9 @@ internal import Lake
 package import Log
 internal import Synchronization
 
-/// Joins an event log with its archive, so that readers see one log that begins where the archive does.
+/// Old records of a table may have moved from the event log to the archive (Parquet files in a folder or a bucket), but
+/// replays and queries still need them. This wrapper joins the log with its archive, so that readers see one log that
+/// begins where the archive does.
 ///
 /// A read goes to the archive only for offsets that the log itself has deleted, so recent records never wait for a
 /// bucket. All writes go straight to the log.
@@ -102,7 +104,8 @@ package final class ArchivedLog: EventLog {
         }
     }
 
-    /// Runs `body` on the segments from an offset on, and again if another file has taken the place of the first.
+    /// Runs `body` on the archived segments (files) from `offset` on. After a failure it reads the index and tries
+    /// again, because another file may have replaced the first segment's.
     private func reading<Value>(
         _ partition: TopicPartition, at offset: Int64,
         _ body: (ArchiveReader, ArraySlice<ArchiveSegment>, String) async throws -> Value
@@ -153,7 +156,7 @@ package final class ArchivedLog: EventLog {
         guard let reader, let topic: ArchivedTopic = index.state[partition.topic] else { return [] }
         var found: [Range<Int64>] = []
         do {
-            // What the log still has never waits for a bucket.
+            // Only offsets that the log has deleted are looked up, so that recent records never wait for a bucket.
             let old: Range<Int64> = offsets.clamped(
                 to: 0..<(try await recent.bounds([partition])[partition]?.earliest ?? 0))
             for segment in topic.segments[partition.partition] ?? [] where segment.offsets.overlaps(old) {

@@ -1,6 +1,8 @@
 package import Dataflow
 
-/// Counts rows and forgets them. The workers do this themselves (``BlackholeOutput``).
+/// The sink connector `blackhole`, which counts rows and discards them, so that a pipeline can run without an external
+/// target. This type only declares the connector's name to SQL statements. It makes no target to write to, because the
+/// threads that compute the views count the rows themselves (``BlackholeOutput``).
 package struct BlackholeConnector: ConnectorKind {
     static let name = "blackhole"
 

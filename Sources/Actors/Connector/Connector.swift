@@ -1,10 +1,13 @@
 package import Log
 
-/// Supervises one task of a source, so that its failures affect no other source.
+/// Supervises one task of a source, and restarts it after a failure. A source fills tables from an external system,
+/// such as Kafka or PostgreSQL, which may be down at any time, and that must affect no other source. A task is one of
+/// the source's parallel readers.
 ///
-/// The owner calls ``run()`` once, and ``stop()`` to end the task. After a failure, the connector starts another try,
-/// with growing delays, unless the error is final. Meanwhile the owner can ask for the task's ``status`` and for the
-/// phases of its tables.
+/// The node calls ``run()`` once, and ``stop()`` to end the task. Each run of the connector's code is called a *try*.
+/// After a failure, another try starts, with growing delays, unless the error is final. Meanwhile the node can ask for
+/// the task's ``status``, and for the *phases* of its tables, which say how complete each table is (loading, live,
+/// stopped, and so on). The tables that one source fills are its *group*.
 package actor Connector {
     let log: any EventLog
     private let work: @Sendable (SourceHost) async throws(ConnectorError) -> Void
@@ -16,7 +19,8 @@ package actor Connector {
     package private(set) var failure: ConnectorError?
     private let failed: @Sendable (ConnectorError?) async -> Void
     private var backoff: Backoff
-    /// Whether the control log has placed the task on this node. Such a task tries again after it was fenced.
+    /// Whether the cluster's control log has assigned the task to this node. Such a task tries again even after it was
+    /// fenced, which means that another writer has taken over its right to append.
     private let isPlaced: Bool
 
     private static let standardBackoff: Backoff = Backoff(first: .milliseconds(200), most: .seconds(30))
@@ -25,8 +29,8 @@ package actor Connector {
     /// The tables of a task that has failed for this long count as stopped. A lost connection is usually back sooner.
     private static let failingTimeMax: Duration = .seconds(10)
 
-    /// - Parameter isPlaced: whether the control log says that this node runs the task, and stops it when it no longer
-    ///   does. Whoever fences it is then behind, and will give up.
+    /// - Parameter isPlaced: whether the control log assigns the task to this node, and the task is stopped when that
+    ///   assignment ends. A node that fences such a task has an outdated assignment, and will give up.
     /// - Parameter failed: called when ``failure`` changes.
     /// - Parameter phasesChanged: is notified when ``phases(of:loads:)`` may give another answer.
     package init(
@@ -84,7 +88,7 @@ package actor Connector {
         return status
     }
 
-    /// How complete these tables of its group are, as far as this task fills them.
+    /// Returns how complete the tables with these topics are, as far as this task fills them.
     ///
     /// - Parameter loads: whether the connector reports when it has caught up. Otherwise it is live as soon as it runs.
     package func phases(of topics: [String], loads: Bool) -> TaskPhases {

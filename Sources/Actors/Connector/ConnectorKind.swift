@@ -1,10 +1,12 @@
 package import Dataflow
 package import Reading
 
-/// A kind of connector: its description for statements, how it becomes a source, and how it becomes a sink.
+/// The protocol to implement in order to connect Dataprism to a new kind of external system, such as Kafka, files or
+/// PostgreSQL. A connector describes the options that SQL statements may give it. It makes the *sources* that read the
+/// system into tables, and the *targets* through which sinks write to the system.
 ///
-/// It is a transport: it moves bytes, and leaves their meaning to the format that it is given. A node has one value of
-/// each kind, in its ``ConnectorRegistry``.
+/// A connector only moves bytes, and leaves their meaning to the format that it is given, such as JSON or Avro. A node
+/// has one value of each kind, in its ``ConnectorRegistry``.
 ///
 /// What to do for:
 /// - options: each has a type, such as `.integer(0...100)` or `.boolean`, which `context.options.integer(…)` or
@@ -37,13 +39,15 @@ package protocol ConnectorKind: Sendable {
     /// The source of a group, or of one table. This does no I/O. By default, it is ``source(_:_:)``.
     func source(for tables: [FedTable]) throws(OptionError) -> any SplitSource
 
-    /// For a connector that copies tables: what the positions of its source say about one. This does no I/O.
+    /// For a connector that copies database tables: reads from the source's stored read positions how complete the copy
+    /// of `table` is. This does no I/O.
     func copyState(of table: TableSchema, in positions: [String: [UInt8]]) throws(ConnectorError) -> CopyState
 
     /// Inspects the external system, on a ``DedicatedThread``. It throws if it cannot connect or log in.
     func probe(_ probe: Probe) async throws(ConnectorError) -> Findings
 
-    /// The topic of a table with `storage = 'virtual'`. This does no I/O, because the control log's fold calls it.
+    /// The topic of a table with `storage = 'virtual'`, whose records are read in place or computed, and are not in the
+    /// log. This does no I/O, because it is called while the cluster's control log is replayed.
     ///
     /// - Parameter partitions: what ``VirtualTopic/findPartitions()`` gave when the table was created. Empty before
     ///   that.

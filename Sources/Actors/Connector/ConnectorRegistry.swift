@@ -21,7 +21,7 @@ package struct ConnectorRegistry: Sendable {
     }
 
     private func index(of connector: String) -> Int? {
-        // In the first releases, a table could have no connector, or the connector `log`.
+        // The first versions of Dataprism allowed a table to have no connector, or the connector `log`.
         let name = connector.isEmpty || connector == "log" ? "http" : connector
         return descriptions.firstIndex { $0.name == name }
     }
@@ -118,7 +118,7 @@ package struct ConnectorRegistry: Sendable {
         for opener in openers { await opener.close(topic) }
     }
 
-    /// Forgets the places at which a dataflow that has ended was reading.
+    /// Forgets the read positions of a dataflow (one running graph of operators) that has ended.
     package func close(dataflow: DataflowID) async {
         for opener in openers { await opener.close(dataflow: dataflow) }
     }

@@ -1,6 +1,14 @@
 package import Dataflow
 package import Log
 
+// A source copies records from an external system into the event log, and must neither lose nor repeat any after a
+// crash. For that it stores its *position*, which says how far it has read, in the same atomic append as the records.
+// This file has the protocol for sources with a single position, the `ConnectorWriter` through which they append, and
+// `ConnectorError`, the error type of all sources and sinks.
+//
+// A task is one running reader of a source. To *fence* a writer means that the log refuses its further appends, because
+// a newer writer has taken over.
+
 /// A source with one position. It appends records from an external system to a stored topic until there are no more.
 ///
 /// Each atomic append holds records together with the source's new position (``ConnectorWriter``). So after any
@@ -44,7 +52,7 @@ package struct ConnectorError: Error, Sendable, Equatable, CustomStringConvertib
     package var status: UInt?
     /// Whether a sink's target took a part of the batch before it failed. The delays between tries then start over.
     package var followsProgress: Bool = false
-    /// Whether another writer has taken the place of the task's.
+    /// Whether the log has refused an append because a newer writer has replaced the task's writer.
     var isFenced: Bool = false
 
     package init(_ message: String, isFinal: Bool = false, isMissing: Bool = false) {
@@ -202,7 +210,8 @@ package actor ConnectorWriter {
     }
 
     /// Appends records to partitions together with the position that covers them, all or none. Records of one partition
-    /// keep their order. `marks` come last, and are not counted.
+    /// keep their order. `marks` are control records, such as the note that a file has ended. They come last, and are
+    /// not counted in the status.
     package func append(
         _ given: [(partition: Int, records: RecordSet)], marks: [(partition: Int, records: RecordSet)] = [],
         position: [UInt8], identity: [UInt8]? = nil

@@ -1,5 +1,10 @@
 package import Dataflow
 
+// A view can call a language model or another service through a *recorded function*: a SQL function whose answers are
+// kept in the log, so that a replay gives the same rows without calling again. This file is the interface between the
+// code that schedules such calls and the connectors and plug-ins that make them. It also classifies failures, which
+// decides whether a call is repeated.
+
 /// Answers the calls of a recorded function, by asking a service or by running a plug-in's code.
 package protocol FunctionClient: Sendable {
     /// Makes one call, and returns an outcome for each row of the arguments. Many calls may run at a time.

@@ -1,6 +1,8 @@
 package import Dataflow
 
-/// How the key of a message is written, if no schema says that.
+/// The values of the option `key_format`, which says how the key of a message, as in Kafka, is encoded when no schema
+/// defines that. Producers and consumers differ: the key 42 may be the text `42`, the bytes of a Java integer, or
+/// `{"id":42}`. Sinks write their messages' keys with this type.
 package enum KeyFormat: String, CaseIterable, Sendable {
     /// One value as SQL writes it. A `bytea` is its bytes.
     case text

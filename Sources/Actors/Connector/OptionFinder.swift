@@ -1,8 +1,9 @@
 package import Dataflow
 package import Reading
 
-/// A connector that can look up options in the external system, if the statement of a new source leaves them out. The
-/// source's definition stores what was found, so each option is looked up only once.
+/// A connector that can detect options which a user has left out of `CREATE SOURCE`. For example, the Kafka connector
+/// finds `key_format` from a sample of the topic's keys. An option that is needed but not yet known is called *open*.
+/// The source's definition stores the value that was found, so each option is looked up only once.
 package protocol OptionFinder: ConnectorKind {
     /// The names of the options that the table needs and lacks.
     func openOptions(of table: TableSchema, _ format: any RecordFormat) -> [String]

@@ -2,9 +2,16 @@ package import Dataflow
 package import Log
 package import Reading
 
-/// Adds markers to a connector's records that say from which origin, such as a file or a partition, they come. The
-/// table then tracks event times for each origin, so that one origin does not make another's records late. The markers
-/// go into the records' keys. Records of upsert tables, and of tables with older reading rules, stay unchanged.
+/// Labels a source's records with the file or the external partition that they come from, which is called their
+/// *origin*.
+///
+/// A table refuses a record as late if its event time is too far behind the times seen so far. If a source read today's
+/// file before yesterday's, all of yesterday's records would be late. With the labels (*markers* or *marks*), the table
+/// tracks event times for each origin separately. Further markers say that an origin begins, is idle or has ended.
+///
+/// The markers go into the records' keys. Records stay unchanged if the table has a primary key, or was created by a
+/// version of Dataprism that did not read markers. The extension below makes and recognises records with markers,
+/// including the marker that truncates a table.
 package struct OriginMarkers {
     private let isMarking: Bool
     /// Whether the table cares when origins begin, are idle and end.
@@ -65,7 +72,7 @@ extension RecordSet {
         append(key: RecordMarker.key(marks), value: nil)
     }
 
-    /// Pushed records, with the origin of each that has one.
+    /// Returns these records, which a client has pushed, each labelled with its entry in `origins` unless that is nil.
     package func marked(only origins: [Origin?]) -> RecordSet {
         var marked: RecordSet = RecordSet()
         var (last, mark): (Origin?, [UInt8]) = (nil, [])

@@ -1,5 +1,10 @@
 package import Dataflow
 
+// The statement `VERIFY` checks that a table or a sink with a key has the same rows as the external system that it
+// reads or writes, and can repair a sink's target. This file is the interface that a connector implements for that
+// check, with a helper that compares rows by their hashes. Rows come as `Delta`s: batches in which each row has a
+// weight, such as 1 for "present" or −1 for "to be removed".
+
 /// The external system behind a keyed source or sink, as `VERIFY` reads it to compare its rows with Dataprism's. Calls
 /// come one at a time.
 package protocol RemoteSide: Sendable {
@@ -17,11 +22,11 @@ package protocol RemoteSide: Sendable {
     /// Returns the remote rows that have the same keys as `some`.
     func rows(withKeysOf some: [Delta]) async throws(ConnectorError) -> [Delta]
 
-    /// For a source, returns a test of its positions, which passes once the log has all that the remote side has now.
-    /// With nil, the task's own lag decides.
+    /// For a source: returns a test of the source's stored read positions, which passes once the log has all changes
+    /// that the remote side has now. With nil, the lag that the source reports decides instead.
     func barrier() async throws(ConnectorError) -> Barrier?
 
-    /// For a sink: writes the rows with the weight 1, which are those of this epoch, and removes the others.
+    /// For a sink: writes the rows with the weight 1, which are Dataprism's rows as of `epoch`, and removes the others.
     func repair(_ differences: [Delta], at epoch: Int64) async throws(ConnectorError)
 }
 
@@ -58,7 +63,8 @@ package struct Differences: Sendable {
 /// A connector that can read its external system for `VERIFY`. A final error means that this source or sink can never
 /// be compared.
 package protocol ComparingConnector: ConnectorKind {
-    /// - Parameter columns: how many of the table's columns count. The others are those of another version.
+    /// - Parameter columns: how many of the table's columns are compared. The others belong to another version of the
+    ///   table.
     func remoteSide(of table: FedTable, columns: Int, positions: [String: [UInt8]]) async throws(ConnectorError)
         -> any RemoteSide
 

@@ -1,11 +1,13 @@
 internal import Dataflow
 internal import Log
 
-/// Consecutive entries of a ``CopyOutbox``, encoded for the node that keeps the copy.
+/// The wire format in which a node sends changes of its views' rows to another node. That node keeps a read-only *copy*
+/// of the rows, so that queries still get answers while the cluster recovers from the first node's failure. A batch
+/// holds consecutive numbered changes (*entries*) from the sender's ``CopyOutbox``.
 ///
 /// The receiver can tell from the numbers alone whether the batch continues its copy, so it need not decode the entries
-/// at once. Every epoch sends an entry for each changed shard, which is why they have a binary format and are not
-/// `Codable`.
+/// at once. Every step of the pipeline sends an entry for each changed shard (one worker thread's part of a view),
+/// which is why entries have a binary format and are not `Codable`.
 package struct CopyBatch: Sendable {
     /// The number of the entry before the first one. nil if the first entry is a reset, which may follow any entry.
     package let previous: Int64?

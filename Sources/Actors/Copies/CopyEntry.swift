@@ -2,6 +2,11 @@ internal import Dataflow
 internal import Log
 internal import Synchronization
 
+// Recovering from a node's failure takes seconds, and queries need the rows of every node. So another node keeps a
+// read-only *copy* of each node's views and tables, and answers for it meanwhile. This file has the messages
+// (*entries*) that keep such a copy up to date, and the queue in which they wait to be sent. A *shard* is one worker
+// thread's part of a view or table, and an *epoch* is a numbered step of the pipeline.
+
 /// One change to the read-only copy that another node keeps of a relation's shards. A ``CopyFeed`` makes entries, and
 /// ``ShardCopies`` applies them in order. See docs/decisions/0140-copies-of-shards.md.
 struct CopyEntry: Sendable {
@@ -52,7 +57,7 @@ package final class CopyOutbox: Sendable {
 
     package init() { reset() }
 
-    /// The number of the last entry that a copy must have before it answers.
+    /// The number of the last entry that the copy must have before it may answer queries.
     package var needed: Int64 { state.withLock { $0.needed } }
 
     /// Counts the resets. Entries that were made for an earlier round are dropped.

@@ -1,11 +1,14 @@
 internal import Dataflow
 internal import Log
 
-/// Keeps another node's copy of one worker's shards up to date, by adding entries to the ``CopyOutbox``.
+/// Sends one worker's rows of views and tables (its *shards*) to another node, which keeps a read-only *copy* of them.
+/// If this node fails, the copy answers queries while the cluster recovers. The feed adds its messages (*entries*) to
+/// the ``CopyOutbox``. It begins with the smallest relations, and drops a copy that would cost too much to keep up to
+/// date.
 ///
-/// Once a relation's copy begins at some epoch, the changes of every later epoch are sent at the end of its step.
-/// Meanwhile ``sendMore(of:asOf:room:)`` sends the rows of the first epoch chunk by chunk. Rows and changes add up in
-/// any order.
+/// A relation's copy begins at some *epoch* (a numbered step of the pipeline). The changes of every later epoch are
+/// sent at the end of that epoch. Meanwhile ``sendMore(of:asOf:room:)`` sends the rows of the first epoch chunk by
+/// chunk. Rows and changes add up in any order.
 ///
 /// SAFETY: only a dataflow and its shards refer to the feed, and all of them run on their worker's thread. It is
 /// `Sendable` because the shards are actors of their own. Other threads see only the outbox, which has a lock.
@@ -36,7 +39,7 @@ final class CopyFeed: @unchecked Sendable {
     private var sending: Sending?
     /// The relations that have no copy, the smallest last. nil if they must be listed again.
     private var waiting: [(id: RelationID, bytes: Int)]?
-    /// Whether the dataflow's shards may have been replaced, or may have lent their rows.
+    /// Whether the worker's shards may have been replaced, or may have handed their rows to another version of a view.
     var needsReview: Bool = false { didSet { if needsReview { waiting = nil } } }
     /// No new copy begins before this time, in nanoseconds.
     private var restsUntil: Int64 = 0

@@ -2,11 +2,13 @@ package import Dataflow
 internal import Log
 internal import Synchronization
 
-/// Read-only copies of the shards of another node's workers. They have a thread of their own, so they answer while this
-/// node's workers recover.
+/// Keeps read-only copies of another node's rows of views and tables, so that queries still get answers if that node
+/// fails, while the cluster recovers. A *shard* is one worker thread's part of a view or table. The other node sends
+/// numbered changes (*entries*) in batches, which this actor applies in order. It has a thread of its own, so it
+/// answers even while this node's workers are busy with the recovery.
 ///
-/// Copies change with every epoch, but are read only after a failure. So batches wait in an inbox, and are applied many
-/// at a time, or when a read comes. That spares most epochs the switch to this thread.
+/// Copies change with every *epoch* (step of the pipeline), but are read only after a failure. So batches wait in an
+/// inbox, and are applied many at a time, or when a read comes. That spares most epochs the switch to this thread.
 package actor ShardCopies {
     /// The other node's workers.
     package nonisolated let workers: Range<Int>

@@ -1,12 +1,16 @@
 internal import Dataflow
 
-/// Finds out when a node has all rows that were sent before a barrier. It is a value without I/O, and each node has
-/// one.
+/// Finds out when a node has received all rows that other nodes have sent it for one stage of a computation.
 ///
-/// When all workers of a node have reached a barrier, the node sends it to the nodes that got rows, and
-/// names these nodes to the *collector*. Once the collector has heard from all other nodes, it tells a node how many
-/// barriers to wait for, and the next stage. So a barrier costs two notes for each node, and one for each pair of nodes
-/// with rows.
+/// Worker threads on all nodes send each other rows, for example to group them by key. A receiver can finish the stage
+/// only when it knows that no more rows will come, which a *barrier* message says. A barrier from every node to every
+/// other would cost too many messages in a large cluster, so this type counts them with fewer. It is a value without
+/// I/O, and each node's ``ExchangeFabric`` has one.
+///
+/// When all workers of a node have reached a barrier, the node sends the barrier only to the nodes that got rows from
+/// it, and names these nodes to one chosen node, the *collector*. Once the collector has heard from all other nodes, it
+/// tells a node how many barriers to wait for, and which stage comes next. So a barrier costs two messages (*notes*)
+/// for each node, and one for each pair of nodes with rows.
 ///
 /// Nodes are numbered as the members of the ``Placement``. A barrier must not overtake the rows that were sent before
 /// it.

@@ -1,6 +1,9 @@
 internal import Synchronization
 
-/// Counts of this node's exchange with other nodes since the process started, for metrics.
+/// Metrics about the rows that this node's workers have sent to and received from other nodes since the process
+/// started. Rows travel between nodes (the *exchange*) so that all rows with one key meet on one worker. They are sent
+/// in *frames* over streams, and an *edge* is the route from a sender to a receiver. A *generation* is one assignment
+/// of work to the cluster's nodes, which ends when a node comes, goes or fails.
 package struct ExchangeCounts: Sendable, Equatable {
     package var framesSent = 0
     package var framesReceived = 0

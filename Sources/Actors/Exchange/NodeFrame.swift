@@ -1,6 +1,9 @@
 package import Dataflow
 
-/// A frame of the stream from one node to another: rows of its workers, or notes about barriers.
+/// The wire format in which nodes send each other rows. A join or an aggregate needs all rows with one key on the same
+/// worker thread, so rows are sent to the worker that owns their key (an *exchange*), often on another node. A frame
+/// carries such rows, and notes about *barriers*, which say that a sender has no more rows for the current stage
+/// (``BarrierTally``).
 ///
 /// The transport checks the frame's bytes. Numbers are little-endian:
 /// ```

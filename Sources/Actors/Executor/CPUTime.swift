@@ -1,9 +1,12 @@
 internal import Dataflow
 internal import Synchronization
 
-/// The CPU time that roles have used on this node. Work that is ahead of its role's share rests.
+/// Enforces the CPU limits of roles (database users and their groups) on this node, so that one role's queries and view
+/// builds cannot starve those of others. A role's *share* is a percentage of the node's cores. A thread calls `charge`
+/// with the time that it has just worked for a role, and learns how long it must pause (*rest*) to keep that role
+/// within its share.
 package enum CPUTime {
-    /// For each role, the time at which its share will have paid for all its work so far.
+    /// For each role, the time until which it would have to rest so that its work so far fits its share.
     fileprivate static let evenAt = Mutex<[String: Int64]>([:])
     fileprivate static let cores = Atomic<Int>(1)
     /// Nanoseconds of unused share that a role keeps, so that a short query never rests.
@@ -16,7 +19,8 @@ package enum CPUTime {
 extension [RoleShare] {
     /// Charges nanoseconds of work to all these roles. Returns until when the worker must rest.
     ///
-    /// - Parameter restMax: work that cannot rest itself makes the roles' other work rest for no longer than this.
+    /// - Parameter restMax: for work that cannot rest itself, the longest rest that it may impose on the roles' other
+    ///   work.
     package func charge(_ work: Int64, restMax: Int64 = .max / 2, now: Int64 = MonotonicClock.nanoseconds) -> Int64 {
         let cores: Int = CPUTime.cores.load(ordering: .relaxed)
         return CPUTime.evenAt.withLock { evenAt in

@@ -1,7 +1,10 @@
 internal import Synchronization
 
-/// Runs the slices of all of a node's workers during a small epoch. Waking their own threads at each barrier would cost
-/// more than the work.
+/// Runs all of a node's workers on one thread while there is little to do.
+///
+/// Each worker normally has a thread of its own, and in every step of the pipeline (an *epoch*) the workers wait for
+/// each other several times. If an epoch has only a few records, waking all these threads each time costs more than the
+/// work. So for such an epoch, this thread calls each worker in turn to do a slice of its work.
 ///
 /// A worker whose own thread is awake stays there. If the epoch turns out long, all go back to their own threads.
 final class SharedThread: Sendable {

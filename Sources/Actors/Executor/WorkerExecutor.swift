@@ -3,12 +3,14 @@ internal import Glibc
 internal import Synchronization
 internal import Threads
 
-/// A thread with a queue of jobs. It is the executor of one worker's actors.
+/// A dedicated thread that serves as the executor of Swift actors. Each *worker*, which computes a share of all views,
+/// has one, so that its state needs no locks and its long computations block no other task. Other actors that block or
+/// compute for long, such as scans and the snapshot store, use one too.
 ///
-/// A ``WorkerActor`` and all its ``ViewShard``s share one executor, so they reach each other without a hop. Besides
-/// jobs, the thread runs one *stepper*: a function that does a slice of the dataflow's work and returns whether there
-/// is more. If there is none, the thread sleeps until ``wake()``. Jobs and slices take turns, so a query waits for one
-/// slice at most.
+/// A ``WorkerActor`` and the ``ViewShard``s that hold its rows share one executor, so they reach each other without a
+/// hop. Besides the actors' jobs, the thread runs one *stepper*: a function that does a slice of the work on the views
+/// and returns whether there is more. If there is none, the thread sleeps until ``wake()``. Jobs and slices take turns,
+/// so a query waits for one slice at most.
 ///
 /// After ``stop()``, the thread ends when it has run all jobs. A later job gets a new thread, so that no task hangs.
 // SAFETY: the mutex guards all variables but `onYield`, which only the worker's thread reads once it is set. The

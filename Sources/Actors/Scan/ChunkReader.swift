@@ -1,7 +1,9 @@
 internal import Dataflow
 
-/// Reads the rows of one range of a table's records for a query. They come from the ``ColumnCache`` if it has all
-/// needed columns. Otherwise they are decoded from the log, and then offered to the cache.
+/// Reads one range (*chunk*) of a table's records as rows, for a ``TableScan``. A table without a key stores no rows,
+/// so every query over it would have to decode its records from the log again. To spare that, the rows come from the
+/// ``ColumnCache`` if it has all needed columns. Otherwise they are decoded from the log, and then offered to the
+/// cache.
 final class ChunkReader {
     let part: TableLog.Part
     private let memory: MemoryBudget

@@ -1,7 +1,8 @@
 package import Dataflow
 
-// Reads the rows of single records by their offsets, as a correction of these records needs them. Offsets that lie
-// close together are read in one pass.
+// Reads the rows of particular records from a table's log, given their offsets. This is needed when a user corrects a
+// table, by cancelling bad records or admitting refused ones, and the rows of just these records must be known. Offsets
+// that lie close together are read in one pass.
 
 extension TableLog {
     /// Ranges with fewer records than this between them are read in one pass.

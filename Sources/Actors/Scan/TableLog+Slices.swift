@@ -2,8 +2,11 @@ package import Dataflow
 internal import Glibc
 internal import Reading
 
-// Reads a table's whole log, but keeps only the rows that a filter selects, together with the dead letters and the
-// watermarks. A trace uses such a slice to follow a few rows through the operators without the memory for all.
+// `dataprism trace` shows why a row is in a view, or why it is missing, by running the few relevant records through the
+// view's operators again. This file finds these records. It reads a table's whole log on background threads, but keeps
+// only the rows that a filter selects (a *slice*), so that the memory for all rows is not needed. It also keeps the
+// refused records (*dead letters*) and samples of the *watermark*, the event time that the table had reached, since
+// both can explain a missing row.
 
 /// Some records of one partition, as a source would give them to its operators.
 package struct PartitionSlice: Sendable {

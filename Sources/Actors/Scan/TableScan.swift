@@ -4,7 +4,10 @@ internal import Log
 internal import Reading
 internal import Synchronization
 
-/// Runs a query's fragment over the records of a table without a key, on threads of its own.
+/// Answers a query over a table without a key. Such a table stores no rows, so the scan decodes the table's records
+/// from the log, on low-priority threads of its own. It runs the query's *fragment* over them: the first operators,
+/// such as a filter or a partial aggregate, which can work on each part of the rows separately. The caller fetches the
+/// results page by page.
 ///
 /// It works only while somebody waits for its next results, and holds a few batches for each partition that it reads.
 /// Use either ``next()`` or ``next(inOrder:)``, by one task at a time.
@@ -85,7 +88,8 @@ package final class TableScan: RowPages {
         }
     }
 
-    /// A thread has read a chunk. If it has enough newer rows, the records before that chunk are not needed.
+    /// Called when a thread has read a chunk. If the query wants the newest rows and the thread has found enough of
+    /// them, the partition's records before that chunk are dropped from the scan.
     fileprivate func passed(_ reader: ChunkReader, lastKey: Column?) {
         guard let newestBy, let lastKey,
             let first: Int64 = newestBy == schema.columns.count + 1 ? reader.part.offsets.lowerBound : reader.firstTime,

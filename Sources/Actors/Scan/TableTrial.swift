@@ -1,8 +1,9 @@
 package import Dataflow
 internal import Reading
 
-/// A dry run of a table's definition over existing records. It counts the records that the table would accept and
-/// refuse, without installing the table.
+/// A dry run of a table's definition over records that are already in the log. Before a user deploys a changed
+/// definition, such as a stricter column type, it predicts how many records the table would accept and refuse, and why.
+/// It installs nothing.
 package struct TableTrial: Sendable {
     package private(set) var read: Int64 = 0
     package private(set) var refused: Int64 = 0

@@ -1,8 +1,9 @@
 internal import Glibc
 internal import Synchronization
 
-/// A sparse local copy of a snapshot file in a bucket, so that a node downloads only the parts that it needs. The local
-/// file is unlinked, and disappears with this object.
+/// A sparse local copy of a snapshot file that lies in a bucket. A snapshot is the saved state of all operators, and a
+/// node that recovers needs only the state of its own keys. So it downloads only these byte ranges of the file, in
+/// chunks, into the same offsets of a local file. That file is unlinked, and disappears with this object.
 ///
 /// No chunk is downloaded twice. A request continues when its caller is cancelled, and a later caller waits for that
 /// request. So a recovery that interrupts a prefetch uses what is already on its way.
@@ -59,8 +60,8 @@ package final class BucketCopy: Sendable {
         chunks.withLock { $0[Self.chunks(of: bytes.clamped(to: 0..<size))].allSatisfy { $0 == .here } }
     }
 
-    /// Marks the first missing ones of these chunks as requested, and returns them. They are neighbours, and fit into
-    /// one request.
+    /// Marks the first run of missing chunks in `wanted` as requested, and returns that run. Its chunks are neighbours,
+    /// and fit into one request.
     private func claimRun(among wanted: inout ArraySlice<Int>) -> Range<Int>? {
         chunks.withLock { states in
             wanted = wanted.drop { states[$0] != .missing }

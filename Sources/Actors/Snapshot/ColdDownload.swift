@@ -2,8 +2,10 @@ internal import Dataflow
 internal import Glibc
 internal import Synchronization
 
-/// Decides in which order a file of cold state comes from a bucket. The file is used meanwhile, so the chunks that a
-/// reader needs come first.
+/// Downloads a file of *cold* state from a snapshot in a bucket, while the file is already in use. Cold state is
+/// operator state that was moved to disk because it did not fit into memory. It may be so large that a recovering node
+/// should not wait for all of it. So the chunks that a reader needs are fetched first, and the others follow in the
+/// background.
 final class ColdDownload: ColdSource {
     private enum Chunk { case missing, underWay, here }
 
@@ -31,8 +33,8 @@ final class ColdDownload: ColdSource {
 
     /// Opens the file and fetches its index. It blocks the calling thread.
     ///
-    /// - Parameter fillsAll: whether the other chunks are downloaded in the background. That is useless for a copy that
-    /// already has the node's vnodes.
+    /// - Parameter fillsAll: whether the other chunks are downloaded in the background. That is useless if the parts
+    ///   with this node's keys were fetched in advance.
     static func open(_ copy: BucketCopy, on disk: ColdDisk?, fillsAll: Bool) throws(SnapshotError) -> ColdRun {
         do throws(StateError) {
             let download = ColdDownload(copy, fillsAll: fillsAll)

@@ -1,9 +1,10 @@
 internal import Dataflow
 internal import Synchronization
 
-/// Hands state in memory from a node's workers to those of its next generation, which then need not load all of it from
-/// a snapshot. Each worker leaves its state in its ``Slot`` when it closes, and the next worker with that number takes
-/// it out once.
+/// Speeds up recovery by passing state in memory from a node's old workers to its new ones. Whenever a node comes, goes
+/// or fails, the cluster assigns its work anew (a new *generation*), and every node replaces its workers. The new
+/// workers would have to load all operator state from a snapshot, although the old ones had most of it in memory. So
+/// each worker leaves its state in its ``Slot`` when it closes, and the next worker with that number takes it out once.
 package final class PreviousWorkers: Sendable {
     // SAFETY: the former worker has stopped, and one new worker takes all of it. Queries may still read the views'
     // tables, and then these are only read.

@@ -1,4 +1,6 @@
-/// An object store that holds snapshot files in place of a folder. Each call retries by itself before it fails.
+/// The interface to an object store, such as S3, that holds the files of snapshots (the saved state of all operators)
+/// in place of a folder, so that they outlive a node's disk. ``SnapshotStore`` uses it. Each call retries by itself
+/// before it fails.
 package protocol SnapshotBucket: Sendable {
     /// The bucket's address, for messages. It contains no secrets.
     var address: String { get }

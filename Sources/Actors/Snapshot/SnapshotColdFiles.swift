@@ -1,11 +1,15 @@
 internal import Dataflow
 internal import Glibc
 
-// Saves and restores the part of a snapshot that workers have spilled to disk. Its files are linked or uploaded once,
-// and then shared, so that a snapshot need not write this state again.
+// A snapshot is the saved state of all operators. State that does not fit into memory is spilled to files on disk, and
+// is called *cold*. Writing all of it again for each snapshot would take too long. So each such file (a *run*) is
+// hard-linked or uploaded once, and is then shared by all snapshots that need it.
+//
+// This file stores cold files with a snapshot, and loads them from one. It also has `fetch`, which makes all files of a
+// snapshot, cold or not, available to the workers that restore it.
 
-/// Cold state is the state that workers have spilled to disk. Its files are shared between the workers and any number
-/// of snapshots. A worker's newest snapshot file names those that the snapshot needs.
+/// The cold files are shared between the workers and any number of snapshots. A worker's newest snapshot file names the
+/// cold files that the snapshot needs.
 extension SnapshotFile {
     /// The part of a snapshot to read: all state, only the state that was in memory, or only the state that was on
     /// disk.
@@ -148,7 +152,8 @@ extension SnapshotStore {
         // Only a part of each file may be needed. But each open copy takes a descriptor.
         if let bucket, hot.count <= Int(getdtablesize()) / 4 { copies = try await self.copies(of: hot, from: bucket) }
         let whole: [String] = hot.filter { copies[$0] == nil }
-        // Later snapshots name the files of the main dataflow, so the bucket keeps them for as long as it needs them.
+        // Cold files can be downloaded while they are in use only for the main dataflow, which runs the active views.
+        // Later snapshots name its files too, so the bucket keeps them for as long as the download may need them.
         if let bucket, let disk: ColdDisk = .shared, !disk.isSuspect, !cold.isEmpty, source.only == nil,
             source.dataflow ?? .main == .main
         {

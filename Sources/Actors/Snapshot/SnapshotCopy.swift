@@ -1,7 +1,9 @@
 internal import Log
 internal import Glibc
 
-/// Copies files from one store to another, for backups and for copies of a log.
+/// Copies the files of a snapshot (the saved state of all operators) from one folder or bucket to another, and verifies
+/// them on the way. A backup needs this, and so does a restore. The extension also has the plain operations for that
+/// work: writing a file atomically, reading a whole file, and listing sizes.
 extension SnapshotStore {
     /// The bucket's address or the folder, for messages.
     package nonisolated var address: String { bucket?.address ?? folder }

@@ -4,15 +4,18 @@ package import Dataflow
 internal import Glibc
 package import Log
 
-/// Reads one file of a snapshot. The file holds the state that one worker had at the end of one epoch, except what the
-/// worker's earlier files already have. Its index lets a reader fetch only the tables and vnodes that it needs, and
-/// every frame's checksum is verified before use. ``SnapshotFileWriter`` writes this format:
+/// Reads one file of a snapshot, the saved state from which a node restarts without replaying the whole log. The file
+/// holds the state that one worker thread had at the end of one *epoch* (a numbered step of the pipeline), except what
+/// the worker's earlier files already have. State consists of named *tables* of rows. The file's index lets a reader
+/// fetch only the tables and *vnodes* (hash ranges of keys) that it needs, and every frame's checksum is verified
+/// before use. ``SnapshotFileWriter`` writes this format:
 ///
 /// ```
 /// "dpstate1" | frames | index, a frame | its place: u64 | its length: u64 | its CRC-32: u64 | "dpstate1"
 /// ```
-/// A frame is zstd's and holds deltas (``DeltaCodec``): rows of one table, or keys that have gone. The index has two:
-/// whose file it is, and where each frame lies, with its CRC-32 and what it has. Numbers are little-endian.
+/// A frame is a zstd frame that holds batches of rows (``DeltaCodec``): rows of one table, or keys that have gone. The
+/// index holds two batches. The first says which worker and epoch the file belongs to. The second says where each frame
+/// lies, with its CRC-32 and its contents. Numbers are little-endian.
 package struct SnapshotFile {
     /// Identifies a snapshot file by the worker that wrote it and the epoch of its state.
     package struct Owner: Hashable, Sendable, Codable {
@@ -153,7 +156,7 @@ package struct SnapshotFile {
 
     func bytes(at offset: Int, count: Int) throws(SnapshotError) -> [UInt8] { try file.read(offset, count) }
 
-    /// - Throws: if the file has another name than its owner's.
+    /// - Throws: if the file was renamed, so that its name no longer fits the worker and the epoch in its index.
     func checkName() throws(SnapshotError) {
         guard run != nil || path.hasSuffix("/" + owner.file) else {
             throw SnapshotError(path, "was \(owner.file) when it was written")

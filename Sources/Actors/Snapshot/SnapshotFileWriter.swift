@@ -2,8 +2,10 @@ internal import Log
 package import Dataflow
 internal import Glibc
 
-/// Writes a ``SnapshotFile``. The caller adds blocks and then calls ``finish()``. The file has a temporary name until
-/// it is complete and synced, so a reader never finds a partial file under the final name.
+/// Writes one file of a snapshot, the saved state from which a node restarts. ``SnapshotFile`` describes the format and
+/// reads it. The caller adds blocks of rows, which are gathered into compressed frames, and then calls ``finish()``.
+/// The file has a temporary name until it is complete and synced, so a reader never finds a partial file under the
+/// final name.
 package final class SnapshotFileWriter {
     private let path: String
     private let owner: SnapshotFile.Owner
@@ -25,7 +27,8 @@ package final class SnapshotFileWriter {
         var table: String
         var kind: StateBlock.Kind
         var list: Int
-        /// Each band of vnodes has frames of its own, so that readers can pass over the others. nil for a mix.
+        /// The band of neighbouring vnodes (hash ranges of keys) that the rows belong to. Each band has frames of its
+        /// own, so that a reader can skip the keys of other workers. nil for a mix.
         var band: Int?
         var hasText: Bool
     }

@@ -1,17 +1,19 @@
 package import Dataflow
 package import Log
 
-// The messages about snapshots between the driver and the workers: the order to write one, the report of a written
-// file, and the description of the snapshot to restore. They cross the wire, so their fields must stay readable for the
-// previous release.
+// A snapshot is the saved state of all operators at one *epoch* (a numbered step of the pipeline), from which workers
+// restart without replaying the whole log. This file has the messages about snapshots between the workers and the
+// *driver*, the node that directs the epochs: the order to write one, the report of a written file, and the description
+// of the snapshot to restore. They cross the wire during rolling upgrades, so their fields must stay readable for the
+// previous version of Dataprism.
 
 /// Tells all workers to begin a snapshot of their state at the end of a step.
 package struct SnapshotOrder: Hashable, Sendable, Codable {
     /// Whether the snapshot is a full one, which builds on no earlier files.
     package var isWhole: Bool
 
-    /// Nothing reads these four fields, but the nodes of release 0.6.0 cannot decode an order without the first three.
-    /// They are optional so that the next release can stop sending them.
+    /// Nothing reads these four fields, but nodes that run Dataprism 0.6.0 cannot decode an order without the first
+    /// three. They are optional so that the next version can stop sending them.
     private var packs: Bool? = true
     private var derives: Bool? = true
     private var derivesTops: Bool? = true
@@ -63,7 +65,7 @@ package struct SnapshotSource: Hashable, Sendable, Codable {
     /// The epoch at whose end the snapshot was taken. `clock` is the last tick of the clock before that.
     package var epoch: Epoch
     package var clock: Int64?
-    /// For each vnode, the number of the worker that owned it when the snapshot was written.
+    /// For each vnode (hash range of keys), the number of the worker that owned it when the snapshot was written.
     package var owners: [Int32]
     /// The files of each former worker, the newest first.
     package var files: [[String]]
@@ -78,7 +80,8 @@ package struct SnapshotSource: Hashable, Sendable, Codable {
     package var spread: [OperatorID]?
     /// The dataflow into which the state is restored, or nil for the main dataflow.
     package var dataflow: DataflowID?
-    /// Whether more nodes are spread now, although all vnodes may have their former owners. nil if not.
+    /// Whether more operators have their rows placed by their contents now than in ``spread``. Rows may then have to
+    /// move even if all vnodes have their former owners. nil if not.
     package var isSpreadFurther: Bool?
     /// The relations that the snapshot lacks, and that begin with the state of their previous versions. nil for none.
     package var successors: [RelationID: Inheritance]?

@@ -1,14 +1,15 @@
 internal import Dataflow
 internal import Synchronization
 
-/// Carries a worker's encoded state to the ``SnapshotStore``, which writes it on another thread.
+/// A bounded queue between a worker that saves its state for a snapshot and the ``SnapshotStore``, which writes the
+/// file on another thread. It lets the worker go on computing views while the disk is busy.
 ///
 /// The worker calls ``begin()``, ``put(_:_:)`` and ``end(_:growth:)``, and the store calls ``next(_:)``. The queue
 /// serves one snapshot after the other, and ignores calls with an earlier snapshot's number.
 ///
-/// A worker that is ahead of the disk pauses. The limit is exceeded only by keys that must be saved before they change,
-/// and by tables that are written at once. These wait as a backlog. If the backlog has no room, the snapshot is given
-/// up.
+/// When the queue is full, the worker pauses its saving. Only two things exceed the limit: keys that must be saved now
+/// because they are about to change, and state tables that are saved in one go. These wait in a *backlog*, which can
+/// overflow to disk. If the backlog has no room, the snapshot is given up.
 final class SnapshotQueue: Sendable {
     private struct State {
         /// The number of the current snapshot. A reader of an earlier one gets nothing more.
@@ -81,7 +82,8 @@ final class SnapshotQueue: Sendable {
         if isWorthIt { signal.notify() }
     }
 
-    /// The blocks that name files of cold state. They all come when a snapshot begins.
+    /// Removes and returns the blocks that name files of cold state (state that was spilled to disk). They all come
+    /// when a snapshot begins.
     func takeCold(_ number: Int) -> [StateBlock] {
         state.withLock { $0.number == number ? exchange(&$0.cold, with: []) : [] }
     }

@@ -5,8 +5,9 @@ internal import Synchronization
 
 // Keeps local copies of snapshot files that are in a bucket, so that a recovery need not wait for their download.
 
-/// A node keeps parts of the newest snapshot on its own disk: those that it has written, and those of the vnodes that
-/// it would get if another node failed.
+/// A node keeps parts of the newest snapshot (the saved state of all operators) on its own disk: the files that it has
+/// written, and the state of the *vnodes* (hash ranges of keys) that it would get if another node failed. *Cold* files
+/// hold state that workers had spilled to disk.
 extension SnapshotStore {
     /// The most files that are kept. Each takes a file descriptor.
     private static let keptCopiesMax = Int(getdtablesize()) / 8

@@ -3,11 +3,13 @@ internal import Glibc
 package import Log
 internal import Synchronization
 
-/// Writes, reads and deletes the files of snapshots, in a folder or a bucket. It has its own thread, so that its
-/// blocking I/O delays neither workers nor other tasks.
+/// Writes, reads and deletes the files of snapshots, in a folder or a bucket. A snapshot is the saved state of all
+/// operators at one *epoch* (a numbered step of the pipeline), from which a node restarts without replaying the whole
+/// log. The store has its own thread, so that its blocking I/O delays neither workers nor other tasks.
 ///
-/// A snapshot consists of one ``SnapshotFile`` for each worker, the files of cold state, and one file of texts. A file
-/// appears under its name only when it is complete. The callers decide which files are still needed.
+/// A snapshot consists of one ``SnapshotFile`` for each worker, the files of *cold* state (which workers had spilled to
+/// disk), and one file of texts that describe the snapshot. A file appears under its name only when it is complete. The
+/// callers decide which files are still needed.
 ///
 /// With a bucket, the folder is private to this node, and files have names there only while they are written or read.
 /// See ``BucketCopy``.
@@ -73,7 +75,7 @@ package actor SnapshotStore {
     package enum Text: String, Sendable {
         /// What a start needs besides the workers' files.
         case content = "text"
-        /// What a new log needs to go on from the snapshot. Earlier releases leave it out.
+        /// What a new log needs to go on from the snapshot. Earlier versions of Dataprism leave it out.
         case origin
     }
 

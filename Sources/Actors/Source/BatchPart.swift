@@ -1,7 +1,9 @@
 internal import Log
 internal import Reading
 
-/// A range of consecutive records within a batch. It lets a feed decode a large batch in parts without copying it.
+/// A range of consecutive records within a batch that was read from the log. A batch may be larger than a worker should
+/// decode at once, or may reach beyond the end of the current step. With this type, ``StoredFeed`` decodes a batch in
+/// parts without copying it.
 struct BatchPart {
     let batch: RecordBatch
     /// The records' indexes in the batch.

@@ -1,7 +1,9 @@
 internal import Dataflow
 internal import Log
 
-/// Computes the records of one partition of a ``ComputedTopic``, on the worker's thread.
+/// Supplies a worker with the rows of a table whose data is generated, such as test data, and is not stored in the log
+/// (a ``ComputedTopic``). In each step, the worker calls ``advance(to:into:)``, which computes the next records of one
+/// partition on the worker's thread, pushes their rows into the operators, and updates the tables' counters.
 ///
 /// A range of records is computed once for all tables that read the topic. Records that give a table no row count as
 /// skipped.

@@ -2,11 +2,14 @@ package import Dataflow
 package import Log
 internal import Reading
 
-/// Chooses the partition of an upsert table's record by its key. So the offsets give the order of a key's records.
+/// Chooses the log partition for each record of a table with a primary key. In such a table a record replaces the
+/// earlier row with the same key, so the order of a key's records matters, and the log keeps order only within a
+/// partition. Everything that appends to such a table therefore places its records with this class, by the hash of
+/// their key.
 ///
-/// The key is decoded in the same way as the table does it, for a tombstone from its key bytes. So keys that are equal
-/// in SQL share a partition. Records without a readable key will become dead letters, and go to partition 0. The hash
-/// is a stored format: XXH3 of the encoded key, modulo the number of partitions.
+/// The key is decoded in the same way as the table does it, and for a deletion from the record's key bytes. So keys
+/// that are equal in SQL share a partition. Records without a readable key go to partition 0, where the table will
+/// refuse them. The hash is a stored format: XXH3 of the encoded key, modulo the number of partitions.
 package final class KeyPlacement {
     private let schema: TableSchema
     private var partitionCount: Int
@@ -85,7 +88,7 @@ package final class KeyPlacement {
     private func hash(_ records: RecordSet, by decoder: SourceDecoder, in hashes: inout [UInt64]) -> Int {
         guard let rows: Delta = decoder.decode(records)?.rows, rows.count > 0 else { return 0 }
         let encoded: EncodedKeys = Self.keys(decoder.schema.primaryKey, of: rows.columns)
-        // The offset, which is the record's number, follows the partition.
+        // The decoder adds columns for the partition and then the offset. Here the offset is the record's index.
         rows.columns[decoder.schema.columns.count + 1].withValues(as: Int64.self) { numbers in
             for row in 0..<rows.count {
                 hashes[Int(numbers[row])] = encoded.hash(at: row)
@@ -94,8 +97,8 @@ package final class KeyPlacement {
         return rows.count
     }
 
-    /// The records of each partition, in order, and the index of each record's set. `first` is the place of the first
-    /// record in its append, if that is made of several parts. Every partition gets a copy of a truncation.
+    /// Groups the records by partition, keeping their order. `first` is the position of the first record in its append,
+    /// if that is made of several parts. A record that truncates the table goes to every partition.
     package func place(_ records: RecordSet, from first: Int = 0, parsed: ParsedPush? = nil) -> PlacedRecords {
         var records: RecordSet = records
         var partitions: [Int] = partitions(of: records, parsed: parsed)

@@ -3,8 +3,9 @@ internal import Lake
 package import Log
 package import Reading
 
-/// The parsed values of a small push. They travel with its records, so that one parse serves for choosing the
-/// partitions, for answering the sender, and for the workers.
+/// The parsed values of a small *push*, a request in which a client sends records to a table. Such records would
+/// otherwise be parsed three times: to choose their partitions by key, to tell the client which ones are refused, and
+/// by the workers that compute the views. So they are parsed once, and the values travel with the records in memory.
 package final class ParsedPush: ParsedForm {
     package let table: RelationID
     package let byteCount: Int

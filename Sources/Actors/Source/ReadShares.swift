@@ -1,4 +1,7 @@
-/// Says which workers read one partition in a step, and how many records each takes. See ``SharedRead``.
+/// Balances the reading of a topic among the workers (the threads that compute views). Each partition is normally read
+/// by one worker, its *owner*. If a topic has few partitions or uneven ones, most workers would be idle. So for each
+/// step of the pipeline, ``divide(_:vnodes:)`` gives some of the busy owners' records to helpers. A value of this type
+/// says which workers read one partition, and how many records each takes. ``SharedRead`` does the reading.
 package struct ReadShares: Equatable {
     /// The workers that read, with the partition's owner first. `records` has their counts in the same order.
     package private(set) var workers: [Int]
@@ -7,8 +10,8 @@ package struct ReadShares: Equatable {
     /// Fewer records are not worth another worker's read.
     package static let recordsMin: Int64 = 200
 
-    /// Evens out a topic's records, so that each worker reads in proportion to its vnodes. All workers get the same
-    /// result.
+    /// Evens out a topic's records, so that each worker reads in proportion to its vnodes (the hash ranges of keys that
+    /// it owns). All workers get the same result.
     ///
     /// - Parameter records: by partition.
     /// - Parameter vnodes: how many each worker has.

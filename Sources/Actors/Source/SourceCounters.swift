@@ -1,5 +1,6 @@
-/// Counts what became of a source's records. Always `read = applied + late + skewed + malformed + skipped` (invariant
-/// B1).
+/// Counts what became of the records that a table has read, so that users can see that none was lost: each is applied,
+/// refused or skipped. Refused records are kept with the reason, as *dead letters*. Always
+/// `read = applied + late + skewed + malformed + skipped` (invariant B1).
 package struct SourceCounters: Hashable, Sendable, Codable {
     package var read: Int64 = 0
     package var applied: Int64 = 0

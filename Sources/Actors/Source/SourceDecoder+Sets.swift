@@ -2,7 +2,9 @@ package import Dataflow
 package import Log
 package import Reading
 
-// Shortcuts for decoding a set of records that is already in memory, outside a worker's reading of a partition.
+// A `SourceDecoder` turns a table's records into rows. Workers use it on a partition of the log, with real offsets and
+// event times. Other code only has a few records in memory, and wants their rows: to find their keys, to validate them
+// before an append, or to read rows that a database has returned. These shortcuts are for such callers.
 
 extension SourceDecoder {
     /// Makes a decoder for database rows, given as JSON objects with these fields. They may be as large as a captured

@@ -1,8 +1,10 @@
 internal import Dataflow
 internal import Log
 
-// The interface through which a worker gets the rows of one partition. It hides whether the records are stored in a log
-// or computed by a generator.
+// A *worker* is a thread that computes a share of all views. In each step it must read its partitions up to a given
+// offset (the *bound*), and push the rows into its operators. A *feed* does this for one partition, and this file has
+// the feed's interface. It hides whether the records are stored (`StoredFeed`) or computed by a generator
+// (`ComputedFeed`). Records that a table refuses are kept as *dead letters*.
 
 /// A table that reads a partition: its operator in the dataflow's graph, and where its dead letters go.
 struct SourceTable {

@@ -3,7 +3,10 @@ internal import Lake
 internal import Log
 internal import Reading
 
-/// Feeds one partition of a stored topic, or of an ``ExternalTopic``, to all tables that read it.
+/// Reads one partition for a worker (a thread that computes views), and feeds its records to all tables that read it.
+/// The partition belongs to a topic in the log, whose old records may be in the archive's Parquet files, or to an
+/// ``ExternalTopic``. In each step of the pipeline, the feed reads up to a given offset, the *bound*. When only a range
+/// of event times is computed again (a *partial backfill*), it skips the records outside that range (*gaps*).
 ///
 /// The feed lives on its worker's thread and never waits for I/O. It requests batches ahead of time from the
 /// ``ReadService``, one request at a time, and gets the results through the worker's mailbox. Each call of
@@ -25,7 +28,8 @@ final class StoredFeed: SourceFeed {
     private let outside: (any ExternalTopic)?
     /// See ``RecentBatches/take(_:from:bytesMax:addedFrom:)``.
     private let firstRecent: Int
-    /// Set in a backfill, so that the backfill also gets this node's recent appends from memory.
+    /// Set in a backfill, which replays old records for a new view, so that it also gets this node's recent appends
+    /// from memory.
     private var follower: RecentBatches.Follower?
     private(set) var inputs: [TableInput]
 
@@ -244,7 +248,8 @@ final class StoredFeed: SourceFeed {
 
     func map(of table: RelationID) -> TimeMap? { inputs.first { $0.table.schema.id == table }?.map }
 
-    /// The table that has come last, if it is an amended version of another one.
+    /// The table that was added last, if it is a version of another table in which a user has cancelled or admitted
+    /// records.
     var amendedTable: RelationID? {
         inputs.count > 1 && inputs.last?.table.schema.amendments != nil ? inputs.last?.table.schema.id : nil
     }

@@ -3,10 +3,14 @@ internal import Lake
 internal import Log
 internal import Reading
 
-/// Turns the records of one partition into rows for one table. A ``StoredFeed`` has one for each table that reads the
-/// partition. It decodes and validates records, pushes the rows and dead letters, and keeps the table's counters.
+/// Turns the records of one partition into rows for one table. Several tables may read the same records with different
+/// columns and rules, so the partition's reader (``StoredFeed``) has one instance for each. It decodes and validates
+/// the records, pushes the rows into the worker's operators, stores the refused records (*dead letters*), and keeps the
+/// table's counters. To *judge* records means to decide which are accepted, which for late records depends on all
+/// earlier ones.
 final class TableInput {
-    /// The pause between two batches whose NULLs are counted is this many times the time that the last one took.
+    /// Now and then a batch is decoded with all columns, to count their NULLs. The pause until the next such batch is
+    /// this many times the time that the last one took.
     private static let sampleShare: Int64 = 400
 
     private(set) var table: SourceTable
@@ -25,10 +29,11 @@ final class TableInput {
     /// When a batch is decoded with all columns again, to count their NULLs. In nanoseconds.
     private var samplesAt: Int64 = 0
     lazy var form: UInt64 = table.schema.form
-    /// Rows from the archive's columns have caused errors, whose messages need all columns. This decoder reads their
-    /// records once more, up to ``start``.
+    /// Set when rows that came from the archive with only some columns have caused errors, whose messages need all
+    /// columns. This decoder reads their records once more, up to ``start``.
     var reporter: SourceDecoder?
-    /// Added to the decoder's own unknown fields, these give those of the whole partition.
+    /// Counts of fields that match no column. Added to the decoder's own counts, they give those of the whole
+    /// partition.
     private var otherFields: [String: Int64]
 
     private static let fieldsMax: Int = 32

@@ -2,7 +2,9 @@ package import Dataflow
 package import Log
 internal import Synchronization
 
-/// Keeps a decoder, or the like, for each table between small appends. Making one costs as much as a hundred records.
+/// A cache of one reusable object (a *tool*) for each table, such as the decoder that validates the records which
+/// clients append. Making a decoder costs as much as decoding a hundred records, which would dominate an append of only
+/// a few. A caller takes the tool out while it uses it, so the tool need not be thread-safe.
 package final class TableTools<Tool: AnyObject>: Sendable {
     // SAFETY: a tool is either here, or with the one thread that has taken it out.
     private struct Entry: @unchecked Sendable {

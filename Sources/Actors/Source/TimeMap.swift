@@ -1,8 +1,13 @@
 internal import Dataflow
 internal import Reading
 
-/// Where in a partition the event times of a table lie, roughly. With it, a replay of some hours reads only their
-/// records, in whatever order and however late they were appended.
+/// A coarse index from event times to offsets, for one table in one partition. When only some hours of a view must be
+/// computed again, the replay should not read the whole log. But records are not appended in the order of their event
+/// times. So the map keeps the lowest and highest event time of each range of offsets (a *segment*), and the replay
+/// skips the segments that cannot matter.
+///
+/// Whether a record is late depends on the times that its *origin*, such as its file, had reached before. Each segment
+/// therefore also keeps these times, so that reading can resume at its start.
 package struct TimeMap: Hashable, Sendable, Codable {
     /// Covers the records from `start` up to the next segment.
     private struct Segment: Hashable, Sendable, Codable {
@@ -64,7 +69,8 @@ package struct TimeMap: Hashable, Sendable, Codable {
         }
     }
 
-    /// The records that have none of these times and are not `wanted`, in order. The last segment may be growing.
+    /// Returns, in order, the ranges of records that have none of these times and do not overlap the `wanted` offsets.
+    /// The last segment is never included, because it may still grow.
     func gaps(without times: Range<Int64>, or wanted: [Range<Int64>]) -> [Gap] {
         var gaps: [Gap] = []
         for (segment, next) in zip(segments, segments.dropFirst())

@@ -1,6 +1,9 @@
 internal import Dataflow
 
-/// Where a topic's records come from, according to the options of its tables (``ConnectorRegistry/plan(of:found:)``).
+/// Says where the records of a *topic*, the partitioned sequence of records behind a table, come from. Usually the
+/// event log stores them. A *virtual* topic (`storage = 'virtual'`) is instead computed by a generator, or read in
+/// place from another system. ``ConnectorRegistry/plan(of:found:)`` derives the plan from a table's options, and
+/// workers use it to choose how they read.
 package struct TopicPlan: Hashable, Sendable, Codable {
     package var name: String
     package var origin = Origin()

@@ -1,7 +1,10 @@
 internal import Dataflow
 internal import Reading
 
-// Virtual topics in calls between nodes. They need only the table, and the partitions that were found.
+// A *virtual* topic holds a table's records outside the log: they are generated, or read in place, as from files. Every
+// node that reads such a topic must be told about it, but the connector's object cannot be sent. So these `Codable`
+// conformances send only what a node needs to make that object again: the table, and the partitions that were found
+// when the table was created.
 
 extension TopicPlan.Origin: Codable {
     private struct Key: CodingKey {

@@ -2,6 +2,14 @@ package import Dataflow
 package import Log
 package import Reading
 
+// A table's records are normally copied into the event log, where they form its *topic*. With `storage = 'virtual'`
+// they are not: a generator computes them, or they are read in place from another system, such as files or Kafka. This
+// file has the protocols that a connector implements for such tables.
+//
+// Views advance in numbered steps (*epochs*), each of which reads every partition up to some offset. So for an external
+// topic, one node runs a *watcher* that finds out how many records there are, and all nodes run *readers* that fetch
+// them. Both last for a *generation*, one assignment of work to the cluster's nodes.
+
 /// A topic whose records are not in the log. Each replay must get the same records again.
 ///
 /// A connector makes a ``ComputedTopic`` or an ``ExternalTopic``.
@@ -10,7 +18,7 @@ package protocol VirtualTopic: Sendable {
     /// control log keeps them.
     func findPartitions() async throws(ConnectorError) -> [String]
 
-    /// What the tables of a topic must agree on.
+    /// The settings that all tables which read this topic must have in common.
     var settings: AnyHashable? { get }
 }
 
@@ -54,7 +62,7 @@ package protocol ExternalTopic: VirtualTopic {
     /// Whether the topic has an end, so that a command can wait until all of it is read.
     var isBounded: Bool { get }
 
-    /// For the node that drives the epochs, during one generation.
+    /// Makes the watcher, which the node that begins the epochs uses during one generation.
     ///
     /// - Parameters:
     ///   - name: the topic's name in frontiers.

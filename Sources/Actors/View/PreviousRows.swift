@@ -1,10 +1,13 @@
 internal import Dataflow
 
-/// Lets queries still read the old version of a view after the new version has taken its table. The two versions differ
-/// only in a slice of their rows, so only that slice is stored twice.
+/// Lets queries still read the old version of a view after the new version has taken over its storage.
 ///
-/// Earlier epochs are read from the table's history. The old version's last epoch consists of the table's rows outside
-/// the slice and of ``slice``.
+/// When a user corrects a few records, only a *slice* of a view's rows, such as those of some keys, is computed again.
+/// The new version of the view then takes the old version's row store (``table``), and changes the slice in it. Queries
+/// may still be reading the old version. This class gives them the old rows, while storing only the slice twice.
+///
+/// Rows are versioned by *epoch*, a numbered step of the pipeline. Earlier epochs are read from the table's history.
+/// The old version's last epoch consists of the table's rows outside the slice and of ``slice``.
 final class PreviousRows: ShardRows {
     let table: ViewTable
     /// The last epoch of the view. The changes of the slice belong to it.

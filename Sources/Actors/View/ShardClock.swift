@@ -1,8 +1,10 @@
 internal import Dataflow
 internal import Log
 
-/// Tells all shards of a dataflow the current epoch, and which old versions they may forget. Only shards that have
-/// changed recently are visited, so an epoch costs nothing for the others.
+/// Tells the *shards* on one worker, each of which holds that worker's rows of one view, which version their new rows
+/// belong to, and which old versions they may forget. Rows are versioned by *epoch*, a numbered step of the pipeline,
+/// so that queries can read a finished epoch while the next one is computed. There may be thousands of shards. So they
+/// share this clock, and it visits only those that have changed recently.
 ///
 /// SAFETY: a dataflow and its shards share one thread, and nothing else refers to the clock.
 final class ShardClock: @unchecked Sendable {

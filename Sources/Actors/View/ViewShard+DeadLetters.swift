@@ -1,7 +1,8 @@
 internal import Dataflow
 
-// Removes dead letters (refused records) from the shard that keeps them, when their records are deleted or a user
-// dismisses them.
+// A table keeps the records that it has refused, with the reason, as *dead letters* that users can query. Each worker
+// holds its part of them in a `ViewShard`. This file removes dead letters from there, when the log has deleted their
+// records or a user dismisses them.
 
 /// A shard that holds the dead letters of a table. The first two columns of a dead letter are the partition and the
 /// offset of its record.
@@ -28,7 +29,7 @@ extension ViewShard {
         firstOffsets = first
     }
 
-    /// Removes the dead letters of these records.
+    /// Removes the dead letters of these records. With `remembers`, queries at earlier versions still see them.
     func dismiss(_ dismissed: OffsetSet, remembers: Bool = true) {
         let gone: [Delta] = newestRows { rows in
             rows.columns[0].withValues(as: Int32.self) { partitions in

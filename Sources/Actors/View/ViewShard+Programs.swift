@@ -1,8 +1,10 @@
 package import Dataflow
 package import Log
 
-// The reads of a `QueryProgram`, the fast path for small queries. A read runs on the caller's thread if the worker is
-// idle, which saves a change of threads. Each read is short, so it neither pins its epoch nor pauses.
+// Serves small queries, such as a look-up by key, from a shard (one worker thread's rows of a view). Such a query is
+// compiled into a `QueryProgram`, and switching to the worker's thread would be a large part of its cost. So a read
+// runs on the caller's thread if the worker is idle. Each read is short, so it need not protect its version of the rows
+// (its *epoch*) from being forgotten, and never pauses. If a read is *declined*, the query runs in the ordinary way.
 
 extension ViewShard {
     /// Reads on the caller's thread. nil if the worker is busy.

@@ -1,12 +1,16 @@
 internal import Dataflow
 internal import Log
 
-/// Keeps the unwritten changes of a sink whose columns a release has changed. Changes with earlier columns lie in
-/// separate shards, which get no more rows. They are cut and taken together with the sink's current shard.
+/// Keeps a sink's unwritten changes when a deployed change of the SQL gives the sink other columns.
+///
+/// Each worker holds the changes that a sink has not yet written in a *shard*, whose columns are fixed. So changes with
+/// each earlier set of columns (a *shape*) stay in a shard of their own, a *former*, which gets no more rows. When the
+/// sink takes its next batch, it gets the changes of the former shards together with those of the current one.
 extension ViewShard {
     /// Returns the shard for a sink's changes.
     ///
-    /// - Parameter inherited: the shard from the sink's previous input. It must live on the caller's thread.
+    /// - Parameter inherited: the shard that the sink had before its query was replaced. It must live on the caller's
+    ///   thread.
     static func ofSink(
         _ sink: OperatorKind.Sink, types: [DataType], after inherited: ViewShard?, worker: Int, executor: WorkerExecutor
     ) -> ViewShard {

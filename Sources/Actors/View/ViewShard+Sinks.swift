@@ -1,10 +1,13 @@
 package import Dataflow
 package import Log
 
-/// A shard that holds the changes which a sink has not written yet.
+/// Lets a shard (one worker's store of rows) buffer the changes that a sink has not yet written to its external system.
+/// The sink may be slow or down, and the views must not wait for it. These changes are also saved in snapshots. If the
+/// sink is to be switched to another query (its *input*), the shard can remember all rows of the present input, in
+/// order to retract them.
 ///
-/// The sink takes the changes up to an epoch as one batch. The shard keeps that batch apart from later changes until
-/// the sink asks for the next batch, so that a failed write can be repeated.
+/// The sink takes the changes up to an *epoch* (a numbered step of the pipeline) as one batch. The shard keeps that
+/// batch apart from later changes until the sink asks for the next batch, so that a failed write can be repeated.
 extension ViewShard {
     /// The changes that a sink has not written, as a table of a snapshot: each row with the epoch of its change.
     nonisolated func changeTable(_ name: String, place: StatePlacement) -> StateTable {

@@ -1,13 +1,19 @@
 package import Dataflow
 
-/// Reports how many rows a shard holds, and how much memory and disk they take.
+/// Measures shards for status reports and memory limits: how many rows they hold, and how much memory and disk these
+/// take.
+///
+/// A shard is one worker's store of rows. It holds one of these: the rows of a view or of a table with a key, the
+/// records that a table has refused (*dead letters*), the rows on which a view's query has failed (*row errors*), or
+/// the changes that a sink has not written yet.
 extension ViewShard {
     package struct Size: Hashable, Sendable, Codable {
         package var rows: Int
         package var bytes: Int
         /// The bytes on disk. nil unless a view's rows have been spilled.
         package var diskBytes: Int?
-        /// Rows that wait for answers of recorded functions. nil for none.
+        /// How many rows wait for the answer of a model or a service that the view calls (a recorded function). nil for
+        /// none.
         package var waiting: Int?
         /// How many of the shards have a copy on another node. nil for none.
         package var copies: Int?
@@ -27,7 +33,10 @@ extension ViewShard {
         }
     }
 
-    /// The shard's rows and memory. The bytes of a keyed table's rows are counted with its operator.
+    /// The shard's rows and memory. A shard that shows the rows of another version of its view (`lender`) has no bytes
+    /// of its own. For a keyed table (`upserted`), the bytes leave out the memory of the rows themselves, which is
+    /// counted with the table's operator. An old version whose successor has taken its store (`left`) counts only the
+    /// rows that differ.
     package var size: Size {
         if let lender { return Size(rows: lender.assumeIsolated { $0.size.rows }) }
         if let upserted { return Size(rows: upserted.rowCount, bytes: upserted.byteCount) }

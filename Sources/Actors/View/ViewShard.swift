@@ -1,13 +1,18 @@
 package import Dataflow
 package import Log
 
-/// The rows of a view that one worker holds, versioned by epoch, so that a query can read a finished epoch while the
-/// next one is computed. A shard can also show the rows of a keyed table, hold dead letters, or hold the changes that a
-/// sink has not written.
+/// One worker thread's part (*shard*) of the rows of a materialized view, which is what queries read. The rows are
+/// versioned by *epoch*, a numbered step of the pipeline, so that a query can read a finished epoch while the next one
+/// is computed.
 ///
-/// The dataflow adds changes through a ``ShardOutput``, and the ``ShardClock`` says which epoch they belong to and
-/// which versions may be forgotten. A query names an epoch, and gets nil if that epoch is no longer kept. A query that
-/// reads in several parts pins its epoch first. A sink calls ``take(after:upTo:)`` for each batch.
+/// A shard can also show the rows of a keyed table, hold refused records and failed rows (*dead letters*), or hold the
+/// changes that a sink has not written. While a changed view replaces its old version, the two versions can share rows:
+/// one shard *borrows* the rows of the other (its *lender*), or takes over its store.
+///
+/// The worker's graph of operators (the *dataflow*) adds changes through a ``ShardOutput``, and the ``ShardClock`` says
+/// which epoch they belong to and which versions may be forgotten. A query names an epoch, and gets nil if that epoch
+/// is no longer kept. A query that reads in several parts pins its epoch first. A sink calls ``take(after:upTo:)`` for
+/// each batch.
 ///
 /// A shard lives on its worker's executor. So the dataflow reaches it without suspending, and queries run as jobs on
 /// the same thread. Its `nonisolated` methods that assume isolation must be called on that thread.
@@ -203,7 +208,8 @@ package actor ViewShard {
 
     /// The newest rows, as a table of a snapshot.
     ///
-    /// - Parameter epoch: for a move. A view that was given up then has no table.
+    /// - Parameter epoch: set if rows are about to move between workers, as changes of this epoch. The result is then
+    ///   nil for a view that is no longer kept up to date.
     func stateTable(_ name: String, place: StatePlacement, epoch: Epoch?) -> StateTable? {
         guard lender == nil else { return nil }
         if epoch != nil {
@@ -306,8 +312,9 @@ package actor ViewShard {
         difference.forEach(apply)
     }
 
-    /// Filters `rows` by the slice of an amendment that replaced a version after `epoch`. With `differ`, it returns the
-    /// rows in which the two versions can differ; without it, the other rows.
+    /// Filters `rows` when a correction of records has replaced a version of this view after `epoch`, by computing only
+    /// a slice of it again. With `differ`, it returns the rows inside the slice, in which the two versions can differ.
+    /// Without it, it returns the other rows.
     func rows(of rows: Delta, differingAfter epoch: Epoch, _ differ: Bool) -> Delta? {
         guard let former: PreviousRows = left ?? predecessors.last?.rows, former.epoch == epoch.rawValue else {
             return differ ? rows : nil
@@ -356,8 +363,8 @@ package actor ViewShard {
 
     // MARK: Queries
 
-    /// The epoch of each query that is reading. The shard tracks them because the driver knows only its own node's
-    /// queries.
+    /// The epoch of each query that is reading. The shard tracks them itself, because the node that decides which
+    /// epochs to forget knows only its own queries.
     private var pinned: [Epoch] = []
 
     /// Keeps a readable epoch from being forgotten until it is unpinned.

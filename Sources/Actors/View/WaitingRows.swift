@@ -34,7 +34,8 @@ package struct RowErrorCounts: Sendable {
             }.totalWeight
     }
 
-    /// The holds that these dead letters trigger.
+    /// The kinds of failure among these dead letters that can stop a whole view or sink from advancing
+    /// (``FailureHold``).
     package var holds: Set<FailureHold> { FailureHold.setOff(by: dead, ofResults: ofResults) }
 }
 

@@ -1,7 +1,8 @@
 internal import Dataflow
 
-// Connects the ends of a worker's operator graph to storage. Each view, sink and set of dead letters gets a shard,
-// which keeps this worker's part of its rows.
+// A worker computes its share of all views with a graph of operators, whose results must be stored where queries and
+// sinks can read them. When operators are installed, this file gives each view, sink and set of refused or failed rows
+// (*dead letters*) a *shard*, which keeps this worker's part of the rows, and connects the operators to it.
 
 /// Drops all rows.
 final class DiscardOutput: RowOutput {
@@ -15,7 +16,7 @@ final class DataflowOutputs: OutputProvider {
     private let executor: WorkerExecutor
     private(set) var shards = ShardSet()
     private(set) var sinks: [RelationID: BlackholeOutput] = [:]
-    /// Views that keep no rows.
+    /// The views that are computed only to feed other operators, and so keep no rows.
     private let copies: Set<RelationID>
     /// The shards of unwritten changes that new sinks take over from earlier ones.
     var inherited: [RelationID: ViewShard]

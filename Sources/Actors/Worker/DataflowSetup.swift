@@ -1,18 +1,25 @@
 package import Dataflow
 package import Log
 
-/// A change to a dataflow's graph: the operators to install, the sources that feed them, and where their state comes
-/// from. Every worker gets the same setup, and installs it between two steps.
+/// The message that tells workers to add operators, as when a view is created, a node starts or a changed query is
+/// deployed. It names the operators to install, the sources that feed them, and where their state comes from. Every
+/// worker gets the same setup, and installs it between two steps.
+///
+/// A *dataflow* is a graph of operators that runs on all workers. The *main* dataflow keeps the active views up to
+/// date. A new view is first built in a separate dataflow, by a *replay* of past records, so that the others keep
+/// running. A *shard* holds one worker's rows of a view, and a sink's *input* is the query whose changes it writes.
 package struct DataflowSetup: Hashable, Sendable {
     package var nodes: [GraphNode]
     /// Partitions that get a feed, or more tables for an existing feed.
     package var sources: [Source]
-    /// Nodes whose state has moved, see ``StateMove``; nil for none.
+    /// The operators whose rows are placed on workers by their contents, so that they can move (``StateMove``). nil for
+    /// none.
     package var spread: Set<OperatorID>?
     /// Ranges of records that contain one which has crashed a process. nil if there are none.
     package var suspects: [CrashRecord.Records]?
     package var kind: Kind
-    /// False while nodes of release 0.6.0 may take over the dataflow's state. See ``Worker/looksUpCountedRows``.
+    /// False while nodes that run Dataprism 0.6.0 may take over the dataflow's state. See
+    /// ``Worker/looksUpCountedRows``.
     package var looksUpCountedRows: Bool = true
 
     package enum Kind: Hashable, Sendable {
@@ -50,8 +57,9 @@ package struct DataflowSetup: Hashable, Sendable {
         case log(rows: SnapshotRows?)
         /// All operators and shards begin with the state of a snapshot.
         case snapshot(Baseline)
-        /// The dataflow also gets rows from the main dataflow, which must be between two epochs. `donors` are views
-        /// whose row errors may be those of operators before the imports, each with the new views that need these.
+        /// The dataflow also imports the state of operators in the main dataflow, which must be between two epochs.
+        /// `donors` are the views that own these operators, each with the new views that need its row errors, because
+        /// the errors may come from operators upstream of the imports.
         case state([ImportPlan.StateImport], donors: [RelationID: Set<RelationID>]?, rows: SnapshotRows?)
     }
 
@@ -86,7 +94,8 @@ package struct DataflowSetup: Hashable, Sendable {
         package var sink: RelationID
         /// Whether the shard must remember the rows. If not, the dataflow's last step takes them back from views.
         package var remembersRows: Bool
-        /// Whether the sink has got the dataflow's rows before, so that they are no changes. nil means no.
+        /// Whether the sink has already written this dataflow's rows, so that they are only remembered, and not sent as
+        /// changes. nil means no.
         package var onlyTakesBack: Bool?
 
         package init(sink: RelationID, remembersRows: Bool) { (self.sink, self.remembersRows) = (sink, remembersRows) }

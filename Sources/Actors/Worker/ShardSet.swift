@@ -1,7 +1,9 @@
 package import Dataflow
 
-/// The shards that one worker keeps for a dataflow, grouped by what they hold. A relation can have several: a view has
-/// one for its rows and one for its row errors.
+/// All *shards* of one worker in one graph of operators, so that queries and sinks can find them. A shard stores one
+/// worker thread's part of the rows of a view, table or sink (a *relation*). They are grouped by what they hold,
+/// because a relation can have several: a view has one for its rows, and one for the rows on which its query has failed
+/// (*row errors*).
 package struct ShardSet: Sendable {
     /// Materialized views, by name.
     package var views: [RelationID: ViewShard] = [:]
@@ -55,7 +57,8 @@ package struct ShardSet: Sendable {
     }
 }
 
-/// How many rows a sink has taken, summed over weights, and their checksum.
+/// The totals of a `blackhole` sink, which only counts: how many rows it has got, minus those removed, and their
+/// checksum.
 package struct SinkTotals: Hashable, Sendable, Codable {
     package var rows: Int64
     package var checksum: UInt64

@@ -1,12 +1,14 @@
 package import Dataflow
 package import Log
 
-/// Switches a sink from one input to another between two epochs, while the main dataflow has the rows of both. The
-/// target then receives only the rows that differ.
+/// Switches a running sink to another query without writing all rows again. When a user deploys a new version of a
+/// view, a sink that reads the view must go from the old rows (one *input*) to the new rows (another). If the workers
+/// hold the rows of both, the sink's external target need only receive the rows that differ. This type is the order to
+/// switch, which each worker carries out between two *epochs* (numbered steps of the pipeline).
 ///
 /// The new sink takes over the previous sink's unwritten changes, and gets the difference of the two inputs as a change
-/// of the next epoch. Each worker computes that difference from its own shards. Equal rows may lie on different
-/// workers, so the next batch is netted before it is written.
+/// of the next epoch. Each worker computes that difference from its own part of the rows (its *shards*). Equal rows may
+/// lie on different workers, so opposite changes in the next batch are cancelled before it is written.
 package struct SinkHandover: Hashable, Sendable, Codable {
     /// The operators between a sink and the shards that it reads. None of them keeps state.
     package struct Path: Hashable, Sendable, Codable {

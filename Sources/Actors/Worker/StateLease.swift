@@ -1,5 +1,11 @@
 package import Dataflow
 
+// When a user deploys changed SQL, the new version of a view is set up beside the old one, which stays for a rollback.
+// Often both have the same rows, and computing and storing them twice would be a waste. A *lease* lets one version show
+// the rows of the other. This file describes leases of views and of keyed tables, and has the worker's code that begins
+// a lease, and that reverses it when the other version starts to serve. A *shard* is one worker's store of a view's
+// rows.
+
 /// Two versions of a view that have the same rows need only one set of operators. The version that serves has them, and
 /// is the *lender*. The other one *borrows* its rows: it has no operators, and its shards show those of the lender.
 package struct StateLease: Hashable, Sendable, Codable {
@@ -29,12 +35,14 @@ package struct StateLease: Hashable, Sendable, Codable {
     }
 }
 
-/// How a version of a table with a key shows the rows of another version. It reads and judges its records itself.
+/// How a version of a table with a key shows the rows of another version. The borrower still reads its records, and
+/// decides itself which of them it accepts.
 package struct TableLease: Hashable, Sendable, Codable {
-    /// The borrower's columns over the lender's. nil if the borrower has had the rows, and the lender has dropped some
-    /// of their columns. Such a lease lasts only until the names have switched.
+    /// How the borrower's columns follow from the lender's. nil if the borrower used to own the rows, and the lender
+    /// has dropped some of their columns. Such a lease lasts only until the table's name has switched to the other
+    /// version.
     package var columns: ColumnOrigins?
-    /// Whether some rows may have other values than the constants. See ``BorrowedRows``.
+    /// Whether some rows may have other values in the added columns than their constant defaults. See ``BorrowedRows``.
     package var hasOwnValues: Bool = false
 
     package init(columns: ColumnOrigins?) { self.columns = columns }

@@ -1,6 +1,8 @@
 internal import Synchronization
 
-/// Collects the reports of all workers about a dataflow's step, for the task that waits for them.
+/// Lets a task wait until all worker threads of this node have finished a *step*, in which a graph of operators (a
+/// *dataflow*) processes one batch of records. Each worker reports from its own thread. The waiting task gets all
+/// reports, or the first failure.
 package final class StepCollector: Sendable {
     private struct Pending {
         var reports: [StepReport] = []
@@ -24,7 +26,8 @@ package final class StepCollector: Sendable {
 
     /// Calls `begin` and waits until every worker has reported. A dataflow runs one step at a time.
     ///
-    /// Cancelling fails the step. If another node never began it, the workers would wait for its barriers for ever.
+    /// Cancelling fails the step. That is the only way out if another node never began the step, because this node's
+    /// workers would wait for that node's messages for ever.
     package func collect(_ dataflow: DataflowID, begin: () -> Void) async throws(StepFailure) -> [StepReport] {
         let cancelled = "the step was given up"
         let result = await withTaskCancellationHandler {

@@ -2,8 +2,12 @@ package import Dataflow
 package import Log
 package import Reading
 
-// The messages between the driver and the workers for one step, in which the workers process a batch of records. The
-// driver sends a `StepPlan` that says how far to read, and each worker answers with a `StepReport`.
+// Views advance in *steps*, in each of which all worker threads of the cluster process a batch of records. One node,
+// the *driver*, directs the steps. This file has the messages between them: the driver sends a `StepPlan` that says how
+// far to read and what else to do, and each worker answers with a `StepReport`.
+//
+// An *epoch* is a step whose result queries can see. A *shard* is one worker's rows of a view. A *watermark* is the
+// event time that a table has reached, and a *dead letter* is a refused record or a failed row.
 
 /// Identifies a dataflow, which is a graph of operators that runs on all workers. The main dataflow runs all active
 /// relations. Each other dataflow replays the sources of relations that are being built, until the main dataflow adopts
@@ -35,7 +39,7 @@ package struct StepPlan: Hashable, Sendable, Codable {
     /// For each table, the lowest of its partitions' highest accepted event times at the end of the previous step.
     /// Missing while a partition has none.
     package var watermarks: [RelationID: Int64]
-    /// The last tick below the frontier, in microseconds since 1970. nil means no change.
+    /// The time of the last clock tick that the step reads, in microseconds since 1970. nil means no change.
     package var clock: Int64?
     package var seeds: [Seed]
     /// Queries never ask for versions below this again.
@@ -88,7 +92,8 @@ package struct StepPlan: Hashable, Sendable, Codable {
     /// Set if ``bounds`` and ``watermarks`` have only what has changed, with `Int64.min` for a watermark that is gone.
     /// The reports then name only the partitions of ``bounds``, unless there is a ``snapshot``.
     package var isBrief: Bool?
-    /// The driver always sets this, because the workers of release 0.6.0 number their barriers differently without it.
+    /// The driver always sets this, because workers that run Dataprism 0.6.0 number their barriers differently without
+    /// it.
     package var hasStages: Bool?
     /// Set if the step has so few records that one thread should run all of a node's workers.
     package var isSmall: Bool?
@@ -109,7 +114,8 @@ package struct StepPlan: Hashable, Sendable, Codable {
         case copiesErrors, watched, watchedLetters, isBrief, hasStages, isSmall, nextIn, move, hasCheckpoints
     }
 
-    /// Whether the state at the step's end outlives the generation. The reports then say all that a restart needs.
+    /// Whether the state at the step's end outlives these workers, in a snapshot or in memory. The reports then say all
+    /// that a restart needs.
     var keepsState: Bool { snapshot != nil || move?.pauses == true }
 
     /// Relations that are no longer kept up to date. Their operators are removed, and their rows stay unchanged.

@@ -4,11 +4,13 @@ internal import Synchronization
 /// Keeps the views of a node within its memory limit, so that one large view cannot end the process.
 ///
 /// All workers share one instance. Each reports its sizes with `note`, and gets back a ``Verdict`` that says what to
-/// release. Above the limit, the last rows of views that are no longer maintained go first. Then views are given up one
-/// by one until the rest fit: a view that is being built, else a recently added one, else the largest. A verdict holds
-/// until the view is admitted again, so every worker with a part of that view learns of it.
+/// free. A view that is *given up* is no longer kept up to date, but queries may still read its *last rows*. Above the
+/// limit, such last rows go first. Then views are given up one by one until the rest fit: a view that is being built,
+/// else a recently added one, else the largest. A verdict holds until the view is admitted again, so every worker with
+/// a part of that view learns of it.
 ///
-/// State on disk counts only against the limits of the view and of its role.
+/// If the node has a disk for state, this class also says how much must move there. State on disk counts only against
+/// the limits of the view and of the role that owns it.
 package final class ViewMemory: Sendable {
     /// Identifies a worker's share.
     package struct Slot: Hashable, Sendable {

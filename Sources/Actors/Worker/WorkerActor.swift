@@ -3,12 +3,14 @@ internal import Glibc
 internal import Log
 internal import Synchronization
 
-/// One worker of a node. It runs its share of every dataflow on one thread, so operators and shards need no locks.
+/// One of the threads with which a node computes views. Each *worker* has a share of all keys, and runs its part of
+/// every *dataflow* (graph of operators): the main one for the active views, and one for each *backfill* that builds
+/// new views. Its operators and *shards* (its rows of each view) stay on one thread, and need no locks.
 ///
-/// ``WorkerPool`` creates the workers of a generation. It opens a dataflow, installs operators, restores their state
-/// and then runs steps. These control calls are actor calls, and a dataflow's graph changes only between its steps.
-/// Steps, exchanged rows and finished reads arrive in the ``Mailbox``. The executor calls ``step()`` to handle them, so
-/// no batch of rows suspends a task.
+/// ``WorkerPool`` creates new workers for each *generation* (assignment of work to nodes). It opens a dataflow,
+/// installs operators, restores their state and then runs *steps*, each over a batch of records. These are actor calls,
+/// and a graph changes only between its steps. Steps, exchanged rows and finished reads arrive in the ``Mailbox``. The
+/// executor calls ``step()`` to handle them, so no batch of rows suspends a task.
 ///
 /// An operator that works for long pauses now and then. Queries and other dataflows run inside that pause, higher up on
 /// the same stack. So a method may find a dataflow in the middle of a step.

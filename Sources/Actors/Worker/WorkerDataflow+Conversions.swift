@@ -1,8 +1,10 @@
 internal import Dataflow
 internal import Log
 
-// Converts the saved state of a view's former version for its new operators. A view that is changed "from now on" does
-// not replay old records, so this state is all that it knows of them. See `StateConversion`.
+// A user can change a view "from now on": the new query applies only to later records, and old records are not
+// replayed. The new version must still continue from the old results, such as the running totals of an aggregate. So
+// when a worker restores the new version from a snapshot, this file converts the saved state of the former version's
+// operators into state for the new ones. `StateConversion` describes the steps.
 
 extension WorkerDataflow {
     /// The names of the state tables that a conversion fills, and that are therefore not loaded directly.

@@ -1,9 +1,11 @@
 internal import Dataflow
 internal import Log
 
-// Lets a backfill build new views from the state of running operators, instead of replaying the log. Each such import
-// feeds the rows of an operator in the main dataflow to a stand-in, a source operator in the backfill's dataflow. See
-// `ImportPlan`.
+// A new view is normally built by replaying the log (a *backfill*), which is slow, and impossible once old records are
+// deleted. But a running operator may already hold the rows that the view needs. This file lets the backfill *import*
+// them: it feeds the rows of an operator in the main dataflow (the graph that runs the active views) to a *stand-in*, a
+// source operator in the backfill's own graph. It also saves the imported rows in the backfill's checkpoints.
+// `ImportPlan` chooses the imports.
 
 /// The imports of a dataflow that builds views.
 struct DataflowImports {
@@ -93,6 +95,8 @@ extension WorkerDataflow {
         }
     }
 
+    /// Gives the new views the row errors of their donors, since the rows that failed there are missing from the
+    /// imports too.
     func copyErrors() {
         for (errors, successors) in imports.donors {
             let rows: [Delta] = errors.assumeIsolated { $0.seed(asOf: .max) } ?? []

@@ -1,7 +1,9 @@
 internal import Dataflow
 
-// Enforces the limits of views on a worker: it charges CPU time to the roles that own the views, and suspends a view
-// whose dead letters or overflow would endanger the node. So one view cannot starve the others.
+// Keeps one view from starving the others on a worker thread. It charges CPU time to the roles (database users) that
+// own the views, and makes the build of a new view (a *backfill*) pause when its role has used up its share. It also
+// suspends a view that would endanger the node: one with too many failed rows (*dead letters*), or one that fills the
+// *overflow* file, which takes what a step needs beyond the node's memory.
 
 /// The memory and CPU limits of a dataflow's views, taken from the plan of its latest step.
 struct DataflowLimits {
@@ -41,8 +43,8 @@ struct DataflowLimits {
 }
 
 extension WorkerDataflow {
-    /// Views above their share delay their role's queries and backfills by at most this many nanoseconds, so these
-    /// never stop.
+    /// When active views exceed their role's share, that role's queries and backfills pause instead, but for at most
+    /// this many nanoseconds, so that they never stop entirely.
     private static let restForViewsMax: Int64 = 100_000_000
 
     func takeLimits(of plan: StepPlan) {

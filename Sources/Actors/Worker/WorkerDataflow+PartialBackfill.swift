@@ -1,8 +1,11 @@
 internal import Dataflow
 internal import Log
 
-// A worker's side of a partial backfill, which computes only a slice of some views again, such as the rows of a few
-// keys. The slice is then merged with the other rows, which is much cheaper than a full replay. See `PartialBackfill`.
+// Sometimes only a few rows of a view can be wrong, as after a user has corrected a few records. A *partial backfill*
+// therefore computes only a *slice* of the view again, such as the rows of a few keys or hours, which is much cheaper
+// than a full replay. This file is one worker's side of it. It restricts a graph of operators (a *dataflow*) and its
+// reading to the slice, and afterwards merges the slice with the other rows, which the main dataflow of the active
+// views holds. See `PartialBackfill`.
 
 extension WorkerDataflow {
     /// The rows that a view must lose and gain, and the downstream operators that must get these changes too.

@@ -1,7 +1,16 @@
 package import Dataflow
 internal import Log
 
-/// Saves a dataflow's state to a snapshot at the end of a step, and restores it before the first step.
+/// Saves one worker's state to a snapshot, and restores it from one, so that a restart need not replay the whole log.
+///
+/// The state consists of named *state tables*: those of the operators, and the rows of views and the unwritten changes
+/// of sinks, which lie in *shards*. A snapshot begins at the end of a step, and is written bit by bit while later steps
+/// run. A restore comes before the first step, and has two special cases:
+///
+/// - When the cluster assigns its work anew (a new *generation*), the previous worker leaves its state in memory. *Undo
+///   logs* roll that state back to the snapshot, so that less must be read from files.
+///
+/// - A new version of a view or table (a *successor*) can start from the saved state of its former version.
 extension WorkerDataflow {
     /// All state tables: those of the operators, and then the rows of views, row errors, dead letters and the unwritten
     /// changes of sinks.
@@ -286,8 +295,8 @@ extension Inheritance {
     /// For a table with a key, the origin of each column among the former version's columns. It is nil if the rows must
     /// be computed or checked.
     ///
-    /// Rows on disk that are taken this way get a format that release 0.6.0 cannot read. No table gets ``sameColumns``
-    /// while a node of that release is a member.
+    /// Rows on disk that are taken this way get a format that Dataprism 0.6.0 cannot read. No table gets
+    /// ``sameColumns`` while a node with that version is a member of the cluster.
     package var columnOrigins: ColumnOrigins? {
         sameColumns == nil ? nil : rows.flatMap { ColumnOrigins($0.values) }
     }

@@ -2,9 +2,11 @@ internal import Dataflow
 internal import Log
 internal import Reading
 
-// Lets a new version of a table continue where its former version stands on this worker, with the same position, dead
-// letters and rows. Old records stay accepted or refused as they were, so they need not be read again. A border is an
-// offset at which one version takes over from the other. See `Succession`.
+// When a user changes a table's definition, for example by adding a column, reading all its records again would be
+// slow. This file lets the new version continue where the former version (its *predecessor*) stands on this worker:
+// with the same read position, the same refused records (*dead letters*) and, for a table with a key, the same rows,
+// which it *borrows* at first and takes over later. Old records stay accepted or refused as they were. A *border* is an
+// offset at which one version's rules take over from the other's. See `Succession`.
 
 extension WorkerDataflow {
     /// Gives new borders to the tables that have begun or ceased to serve. Call it before a step.

@@ -2,13 +2,16 @@ internal import Dataflow
 internal import Glibc
 internal import Log
 
-/// One worker's share of a dataflow: its operators, the feeds that read its partitions, the shards that hold its
-/// results, and the step that is running. ``DataflowID`` explains which dataflows there are.
+/// One worker thread's share of a *dataflow*, a graph of operators that runs on all workers of the cluster. The main
+/// dataflow keeps the active views up to date, and others build new views. This class has the worker's operators, the
+/// *feeds* that read its partitions, and the *shards* that hold its results. It runs the dataflow's *steps*, each of
+/// which processes a batch of records, and it *gives up* (stops computing) views that are too slow or too large.
 ///
 /// ``WorkerActor`` owns it and uses it only on the worker's thread. For each step, the actor calls ``begin(_:)``, then
-/// ``advance()`` until the step is complete, and then ``finish(_:)`` for the report. A step first feeds in seeds. Then
-/// it reads batches from the feeds in turn, and handles exchange messages between the batches. It is complete when all
-/// feeds have reached their bounds and every barrier has arrived.
+/// ``advance()`` until the step is complete, and then ``finish(_:)`` for the report. A step first feeds in *seeds*, the
+/// existing rows of views that new operators read. Then it reads batches from the feeds in turn, and handles rows from
+/// other workers between the batches. It is complete when all feeds have reached the step's end offsets, and all
+/// workers have said that no more rows will come (with a *barrier*).
 ///
 /// Steps run one at a time, in the order of their numbers. Messages for the next step wait until it begins here. After
 /// a step has failed, the dataflow drops all messages.

@@ -1,7 +1,10 @@
 package import Log
 
-// Lets a source's task say which offsets of the log correspond to a position in its external system, such as a
-// PostgreSQL LSN. A query uses the answer to wait for a write that the client has made in that system.
+// A client that has just written to PostgreSQL may want its next Dataprism query to include that write. The query must
+// then know which offsets of Dataprism's log correspond to the write's position in the external system, such as a
+// PostgreSQL LSN. The task that reads that system knows, and may run on another node. This file defines the questions
+// to that task and its answers, and lets the task's supervisor (`Connector`) answer them. A *frontier* is one log
+// offset for each partition, and a *mark* is a position in the external system.
 
 /// A question to a source's task, which translates between positions in the external system and frontiers of the log.
 package enum SourceQuestion: Hashable, Sendable, Codable {

@@ -1,4 +1,6 @@
-/// A set of global transaction ids, with its gaps.
+/// A set of global transaction ids (GTIDs), by which MySQL and MariaDB identify commits. A client can pass the GTIDs of
+/// its write with a query, so that the query waits until Dataprism has read that write. This type parses such a set,
+/// and checks whether the set that a server has executed contains it.
 ///
 /// MySQL writes `uuid:1-5:7`, and since 8.3 also `uuid:tag:1-3`. MariaDB writes `domain-server-number`, which stands
 /// for that transaction and all earlier ones. Both put commas between origins.

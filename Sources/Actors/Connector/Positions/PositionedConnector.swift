@@ -1,5 +1,11 @@
 package import Dataflow
 
+// A client that has just written to an external system, such as PostgreSQL or Kafka, may want its next Dataprism query
+// to include that write. The query (the *reader*) then waits until the source that copies from that system (the *other
+// side*) has read far enough. This file has the types for that wait: what a connector must implement, how far a source
+// has read, where the other side's log ends, what the reader waits for, and why the wait may fail. A *split* is one
+// ordered part of the input, such as a Kafka partition.
+
 /// A connector whose sources tell how far they have read, so that a query can wait for a write to the external system.
 ///
 /// A task calls ``SourceProgress/open(topics:finder:)`` at its start, and then reports each ``SourceOffsets`` that it

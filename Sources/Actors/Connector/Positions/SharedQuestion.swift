@@ -1,7 +1,10 @@
 internal import Synchronization
 
-/// Lets many callers share a question to another system. A caller gets only the answer to a question that began after
-/// its call. So at most one question is under way, and all who come meanwhile share the next one.
+/// Merges concurrent requests to another system into one. For example, a hundred queries may each need to know where a
+/// database's log ends now (``SourceQuestions``), and the database should not get a hundred requests.
+///
+/// The answer must be fresh, so a caller gets only the answer to a request that began after its call. At most one
+/// request is under way, and all callers that come meanwhile share the next one.
 final class SharedQuestion<Answer: Sendable>: Sendable {
     private struct State {
         /// How many questions have begun.

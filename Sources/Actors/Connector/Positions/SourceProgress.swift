@@ -1,8 +1,11 @@
 package import Log
 internal import Synchronization
 
-/// Maps positions in an external system to offsets in the log, for one task of a source. With it, a query can wait
-/// until a view reflects a write to that system.
+/// Lets a query wait until Dataprism has read a write that the client made in an external system. For that, it maps
+/// positions in that system (*marks*, such as a PostgreSQL LSN) to offsets in Dataprism's log (a *frontier*, which has
+/// one offset for each partition). Each task that reads for a source has one instance. The task restarts after a
+/// failure, and each of its runs is a *try*. The waiting queries are called *readers*, and the external system the
+/// *other side*.
 ///
 /// The task calls ``open(topics:finder:)`` when a try begins, reports its appends, and calls ``reach(_:)`` once the log
 /// has all records before a position. Readers call ``frontier(covering:of:in:)`` and ``mark(coveredBy:of:in:)``.
@@ -59,7 +62,7 @@ package final class SourceProgress: Sendable {
     private static let stepsMax = 512
     /// How long a reader waits for a position before it asks the external system. Most positions arrive sooner.
     private static let timeout = Duration.milliseconds(3)
-    /// How long an epoch's position waits for the append that is under way.
+    /// How long ``mark(coveredBy:of:in:)`` waits for the position of an append that is under way.
     private static let appendTimeout = Duration.milliseconds(250)
 
     package init() {}

@@ -1,7 +1,10 @@
 internal import Synchronization
 
-/// Asks a source's external system where its log ends, on behalf of all readers that wait. Concurrent readers share one
-/// request, so their number does not add load there.
+/// Asks an external system (the *other side*), such as a database, where its own change log ends. A query that must
+/// include the client's latest write to that system needs the answer, to know how far the source that copies from there
+/// has to read. ``SourceProgress`` asks on behalf of all waiting queries. Concurrent queries share one request, so
+/// their number does not add load on the other side. A *split* is one ordered part of the input, such as a Kafka
+/// partition.
 package final class SourceQuestions: Sendable {
     private let finder: any EndFinder
     private let ends = SharedQuestion<SourceEnd>()

@@ -1,6 +1,10 @@
 internal import Dataflow
 
-/// Sorts the rows of an ordered sink's batch. The order depends only on the rows, so a repeated batch has it too.
+/// Sorts the rows of a batch for an *ordered* sink, which writes events in the order in which their records arrived.
+/// Many threads compute the rows in parallel, so that order is lost on the way. Each row therefore ends with three
+/// hidden columns: the partition, the offset and the append time of its source record. The result depends only on the
+/// rows, so a batch that is repeated after a crash has the same order. This type also cancels removed rows against
+/// equal added ones (``withoutOpposites``).
 ///
 /// The events of a partition keep their order, and partitions are merged by append time. Before the events come the
 /// removed rows, and then the rows whose source records are unknown, both sorted by their hashes.
@@ -62,7 +66,8 @@ struct EventOrder {
         }
     }
 
-    /// The changes, in which each removed row has cancelled the first equal one that is added, from whatever record.
+    /// The changes without the pairs that cancel: each removed row cancels the first added row with equal values, even
+    /// if the two come from different records.
     var withoutOpposites: [Delta] {
         let keys: [EncodedKeys] = changes.map(encode)
         var weights: [[Int64]] = changes.map { (0..<$0.count).map($0.weight) }

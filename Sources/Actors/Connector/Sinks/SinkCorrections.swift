@@ -1,7 +1,11 @@
 internal import Dataflow
 
-/// Tells which rows of a batch have changed again since the batch's end. ``SinkTask`` asks this when the target refuses
-/// a row: if a later change has corrected the row, the sink leaves it to the next batch instead of waiting.
+/// Finds out whether a row that a sink's target has refused has been corrected since.
+///
+/// A sink writes the changes of a view in batches, and stops at a row that its target, such as a database, refuses. The
+/// user may then fix the data, but the fix is in a later batch, behind the refused row. So ``SinkTask`` shows the later
+/// changes to this type. If one of them concerns the refused row, the sink leaves that row to the next batch, where it
+/// meets its correction, instead of waiting.
 struct SinkCorrections {
     private let columns: [Int]
     private let hasKey: Bool
@@ -25,12 +29,13 @@ struct SinkCorrections {
         encoder.encode(columns.map { rows.columns[$0] }, count: rows.count)
     }
 
-    /// Without a key, only the opposite change is a correction.
+    /// The hash by which a change is matched. Without a key, only the opposite change of the same row is a correction,
+    /// so a removal gets the inverted hash.
     private func hash(_ keys: EncodedKeys, _ row: Int, isRemoved: Bool) -> UInt64 {
         hasKey || !isRemoved ? keys.hash(at: row) : ~keys.hash(at: row)
     }
 
-    /// Takes the net change since the end of the batch.
+    /// Replaces the known later changes by `changes`, the net change since the end of the batch.
     mutating func read(_ changes: [Delta]) {
         later = []
         for delta in changes {

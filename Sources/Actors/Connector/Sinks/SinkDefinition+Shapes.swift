@@ -1,10 +1,14 @@
 package import Dataflow
 
-// Lets a sink keep writing when a release changes its columns, although changes with the old columns may still be
-// waiting. The functions here sort such changes by their columns, and convert them for one batch.
+// A user can deploy a change of the pipeline's SQL (a *release*) that gives a running sink another query, with other
+// columns. Changes in the old columns may then still wait to be written. The functions here group waiting changes by
+// their columns, and convert them into one batch. They also *net* a batch, which removes the additions and removals
+// that cancel each other.
+//
+// Each query that a sink has had is an *input*, identified by a rising number. Each set of columns is a *shape*.
+// *Places* are the hidden columns of an ordered sink that name each row's source record.
 
-/// A release may give a sink a new input with other columns. Each set of columns is called a shape, and a batch is
-/// written in the shape of the input that it ends with.
+/// A batch is written in the shape of the input that it ends with.
 extension SinkDefinition {
     /// The ``SinkShape/lastInput`` of the shape that the sink had with `input`. `Int64.max` stands for the present
     /// shape.

@@ -1,10 +1,15 @@
 package import Dataflow
 
-/// Everything that a sink's task and target need to know about the sink: its identity, options and columns. It is made
-/// from the catalog, and can be sent to the nodes that write for the sink.
+/// The description of one sink, which writes the changes of a table or view to an external system: its identity,
+/// options and columns. It is made from the catalog, and is given to the code that writes (``SinkTask``, and the
+/// connector's ``SinkTarget``), which may run on other nodes.
+///
+/// A deployed change of the SQL can give a sink another query to write. Each such query is an *input* of the sink. A
+/// sink may write from several nodes in parallel, and each of these writers is a *task*.
 package struct SinkDefinition: Sendable, Equatable, Codable {
     package var relation: RelationID
-    /// The name that it was created with. Its files, topics and keys have it, so it never changes.
+    /// The name that the sink was created with. The names of its files, topics and keys contain it, so a rename does
+    /// not change it.
     package var name: String
     /// A number that no other sink of the log has, not even a later one with the same name.
     package var id: Int64
@@ -17,20 +22,21 @@ package struct SinkDefinition: Sendable, Equatable, Codable {
     package var isAppendOnly: Bool
     /// See ``OperatorKind/Sink/isOrdered``.
     package var isOrdered: Bool?
-    /// Tells its present input from former ones (``SinkInput/sequence``). nil for the first.
+    /// The number of the sink's present input (``SinkInput/sequence``). nil for its first input.
     package var input: Int64?
-    /// See ``SinkHistory/forgetsUpTo``.
+    /// The last input whose output no longer counts, because the sink has started over (``SinkHistory/forgetsUpTo``).
     package var forgetsUpTo: Int64?
-    /// Nothing reads this field, but the nodes of release 0.6.0 cannot decode a definition without it. It is optional
-    /// so that the next release can stop sending it.
+    /// Nothing reads this field, but nodes that run Dataprism 0.6.0 cannot decode a definition without it. It is
+    /// optional so that the next version can stop sending it.
     private var hasOlderNodes: Bool? = false
     /// The columns that it had with former inputs, the oldest first.
     package var shapes: [SinkShape] = []
     /// The most nodes that write for the sink.
     package var tasks: Int = 1
 
-    /// For the target of one of several tasks: its number, from 0. The target gets only that task's share of each
-    /// batch, and must tell it from the others. All changes of one key in a batch are in one share.
+    /// Set in the definition that one of several tasks gets: that task's number, from 0. The task's target gets only
+    /// its share of each batch, and must tell that share from those of other tasks. All changes of one key in a batch
+    /// are in one share.
     package var task: Int?
 
     /// Whether the broker keeps the last message of each route. Such a sink writes whole batches, whatever its option

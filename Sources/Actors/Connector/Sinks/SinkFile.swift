@@ -1,7 +1,10 @@
 package import Dataflow
 package import Reading
 
-/// Assembles one file or request body of a sink. Each call returns the next bytes to write, beginning with the header.
+/// Assembles one file or request body that a sink writes, from rows that are already formatted. A format may need more
+/// than the rows: a header at the start, or a `packer` that wraps the rows into blocks and ends the file. The sink's
+/// target calls ``add(_:_:)`` for each group of rows and then ``finish()``, and writes the bytes that each call
+/// returns. So it need not hold the whole file in memory.
 package struct SinkFile {
     package private(set) var header: [UInt8]
     let packer: (any RowPacker)?
@@ -26,7 +29,9 @@ package struct SinkFile {
 
 /// A format that has work to do for a sink before it can write, such as registering a schema.
 package protocol PreparedFormat: RecordFormat {
-    /// - Parameter target: makes the sink's own target, with the format that this must use.
+    /// Returns a target for the sink that does the format's preparation before it writes.
+    ///
+    /// - Parameter target: makes the connector's own target, given the format that this target must write in.
     func prepared(for sink: SinkDefinition, _ target: (any RecordFormat) throws(OptionError) -> any SinkTarget)
         throws(OptionError) -> any SinkTarget
 }

@@ -2,15 +2,21 @@ package import Dataflow
 package import Log
 
 /// Stores a sink's progress in the event log, so that the sink continues after a crash with the batch that it recorded
-/// last. Opening it fences earlier writers, so only one process records batches for a sink.
+/// last. A sink writes the changes of a view to an external target in batches, and each batch is identified by its last
+/// *epoch* (a numbered step of the pipeline). Opening this log *fences* earlier writers: their appends fail, so only
+/// one process records batches for a sink.
+///
+/// It also stores the rows that the target has refused. Such a row is either *left* to the next batch, because a later
+/// change corrects it, or skipped and kept as a *dead letter*. A *place* is a row's position in its batch.
 ///
 /// The topic `_dataprism.sink.<name>.<id>` ends with the last ``SinkRecord``. Before it are the rows that a batch has
 /// left to the next one, in chunks, with the key `<place> <chunk>`. The rows that the sink has skipped are in a second
 /// topic, whose name ends with `.dead`, with their place as the key. An append may be repeated, so equal keys count
 /// once.
 ///
-/// The second topic is also the memory for ``SkippedRows``. A hash follows each place. A batch
-/// that undoes skipped changes adds their hashes, in chunks, with the key `withheld <epoch> <chunk>`.
+/// The second topic also lets ``SkippedRows`` be rebuilt after a restart: in a dead letter's key, the hash of the
+/// skipped change follows the place. A batch that undoes skipped changes, for example by deleting a row whose insertion
+/// was skipped, adds their hashes, in chunks, with the key `withheld <epoch> <chunk>`.
 package actor SinkLog {
     private let log: any EventLog
     private let writer: any LogWriter
@@ -22,7 +28,7 @@ package actor SinkLog {
     private var left: [Epoch: LeftRows] = [:]
     /// The skipped changes that no later change has undone. nil until they are first read from the log.
     private var skipped: SkippedRows?
-    /// What the last recorded batch has withheld, if anything, and where the log has that.
+    /// The hashes of the skipped changes that the last recorded batch has undone, if any, and their offset in the log.
     private var withheld: (epoch: Epoch, firstOffset: Int64, hashes: [UInt64])?
     /// The last batch when this was opened.
     package nonisolated let last: SinkRecord?
@@ -36,8 +42,8 @@ package actor SinkLog {
 
     /// The most bytes of rows that one batch may leave to the next.
     static let leftBytesMax: Int = 64 << 20
-    /// Dead letters count within `lettersMax` offsets of the newest. Older ones are deleted only `lettersSlack` offsets
-    /// later, for the sake of running reads.
+    /// Only the dead letters within `lettersMax` offsets of the newest are shown. Older ones are deleted only
+    /// `lettersSlack` offsets later, so that running reads do not fail.
     static let (lettersMax, lettersSlack): (Int64, Int64) = (100_000, 10_000)
     /// Any log takes a record of this size.
     private static let chunkBytes: Int = 256 << 10
@@ -113,7 +119,7 @@ package actor SinkLog {
         }
     }
 
-    /// The epoch of the log writer, which no other process shares.
+    /// The fencing number of the log writer, which no other process shares.
     package nonisolated var number: Int64 { writer.epoch }
 
     // MARK: Appends
@@ -131,7 +137,7 @@ package actor SinkLog {
         try await append(record, after: chunks, with: [])
     }
 
-    /// Also adds a row of ``TableSchema/rowErrorColumns`` to the dead letters.
+    /// Records a batch, and adds `deadLetter`, a row of ``TableSchema/rowErrorColumns``, to the dead letters.
     ///
     /// - Parameters:
     ///   - row: the skipped change.
@@ -194,8 +200,8 @@ package actor SinkLog {
         return rows
     }
 
-    /// The skipped changes that a new batch may undo. For a recorded batch that ends with an epoch, those that it did
-    /// undo.
+    /// With nil, returns the skipped changes that a new batch may undo. With `end`, returns the skipped changes that
+    /// the recorded batch which ends at that epoch did undo, so that the batch can be repeated exactly.
     func skippedRows(undoneAt end: Epoch?) async throws(LogError) -> SkippedRows {
         if skipped == nil { skipped = last == nil ? SkippedRows() : try await readSkippedRows() }
         guard let end else { return skipped ?? SkippedRows() }
@@ -236,7 +242,8 @@ package actor SinkLog {
         return rows
     }
 
-    /// The value of a record among the dead letters, without its texts if `isErased` picks them.
+    /// Erases personal data from one record of the dead letters' topic: returns its value with the texts replaced if
+    /// `isErased` accepts them, and otherwise unchanged.
     package static func erasing(_ key: [UInt8]?, _ value: [UInt8]?, where isErased: (String) -> Bool) throws(LogError)
         -> [UInt8]?
     {

@@ -1,7 +1,14 @@
 package import Log
 
-/// The state machine that decides what one sink does next, so that each batch arrives once despite failures. It is a
-/// value without I/O: ``SinkTask`` carries out ``step``, and passes the outcome to ``handle(_:now:)``.
+/// The state machine that decides what one sink does next. A sink writes the changes of a view to an external *target*
+/// in batches, and each batch must arrive once, although the process or the target may fail at any step. So a batch is
+/// *taken* from the workers that compute the view, *prepared* at the target, *recorded* in the sink's log, and only
+/// then *published*. A batch ends at an *epoch*, a numbered step of the pipeline.
+///
+/// If the target refuses a batch, the machine writes ever smaller *parts* to find the bad row. It then waits at that
+/// row, or *passes* it: the row is skipped, or left to the next batch.
+///
+/// This is a value without I/O: ``SinkTask`` carries out ``step``, and passes the outcome to ``handle(_:now:)``.
 ///
 /// ```
 /// open ──► look ──► take ──► prepare ──► record ──► publish ──► (record that it has arrived) ──► look
@@ -73,7 +80,8 @@ package struct SinkProgress: Sendable {
         package var hasSchema: Bool = false
         /// The shortest time between two batches.
         package var interval: Duration
-        /// A batch that begins before this epoch may span two inputs, whose equal rows lie on different workers.
+        /// A batch that begins before this epoch must be netted (opposite changes cancel). It may span a switch of the
+        /// sink to another query, and equal rows of the two queries lie on different workers.
         package var netsBefore: Epoch
         package var backoff: Backoff
         /// See ``SinkProgress/arrivedUpTo``: what the task before this one has seen.
@@ -131,8 +139,9 @@ package struct SinkProgress: Sendable {
 
     private var isBehind: Bool { if case .wait = step { false } else { true } }
 
-    /// The end of the last batch that was seen to arrive. The workers no longer have its rows. So a task that goes on
-    /// with their changes must not make it again, even if the target has lost its mark.
+    /// The end of the last batch that was seen to arrive. The workers no longer have that batch's rows. So a later task
+    /// that takes changes from the same workers must not repeat the batch, even if the target no longer shows that it
+    /// has arrived.
     package var arrivedUpTo: Epoch { settings.arrivedUpTo }
 
     /// Whether the changes that were taken last are still needed.
@@ -240,8 +249,9 @@ package struct SinkProgress: Sendable {
             return .prepare(batch)
         }
         complete = now
-        // Workers forget rows that cancel each other one after the other, so a snapshot may have only some of them. And
-        // once the log names the new input, the former one is no longer needed.
+        // An empty batch is still recorded in two cases. If its rows have cancelled each other, the workers forget them
+        // one worker after the other, so a snapshot may have only some of them. And if the sink has a new input
+        // (query), the former input can be dropped only once the log names the new one.
         guard batch.isNetted || hasNewInput else { return .look }
         batch.note = SinkRecord.arrived
         return .record(batch)
@@ -270,7 +280,7 @@ package struct SinkProgress: Sendable {
         (afterPause, step) = (again, .pause(settings.backoff.next()))
     }
 
-    /// What to do after a step that may have been done or not.
+    /// The step with which to continue if it is unknown whether the current step has taken effect.
     private var again: Step {
         switch step {
         case .publish(let batch), .examine(let batch): .open(batch)

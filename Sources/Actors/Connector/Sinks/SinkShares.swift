@@ -1,7 +1,11 @@
 internal import Dataflow
 
-/// Says how a batch is divided among the tasks of a sink, and holds each task's note. It is stored as the batch's
-/// ``SinkRecord/note``, so after a crash the same shares are made again, whichever nodes there are then.
+/// A sink with the option `tasks` writes each batch of changes from several nodes in parallel. This type says which
+/// rows of a batch are the *share* of which task. Rows are divided by *vnode*, a fixed hash range of their keys. It
+/// also holds each task's *note*: the text by which the task's target can tell later whether its share has arrived.
+///
+/// All of this is stored in the log as the batch's ``SinkRecord/note``. So after a crash ``SinkWriters`` makes the same
+/// shares again, whichever nodes there are then.
 struct SinkShares: Sendable, Equatable {
     /// The task of each vnode. Empty if the batch is not divided.
     var owners: [Int]
@@ -61,7 +65,8 @@ struct SinkShares: Sendable, Equatable {
         return record
     }
 
-    /// The rows of each task that has any. They are those of its vnodes, as the exchange before the sink finds them.
+    /// Divides the changes into the rows of each task that has any. Rows are hashed to vnodes in the same way as when
+    /// the workers send them to the sink, so each task gets the rows that its node would have had.
     func divide(_ changes: [Delta], of sink: SinkDefinition) -> [Int: [Delta]] {
         guard !owners.isEmpty else { return [Self.whole: changes] }
         let columns: [Int] = SinkShape.spread(

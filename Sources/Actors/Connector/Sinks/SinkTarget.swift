@@ -1,6 +1,11 @@
 package import Dataflow
 package import Log
 
+// A sink writes the changes of a table or view to an external system, in batches. This file has the protocol that a
+// connector implements to receive these batches, the batch itself, and the record of a batch that the log keeps so that
+// the sink can continue after a crash. A batch covers a range of *epochs*, the numbered steps of the pipeline. The
+// sink's *input* is the query whose changes it writes, which a deployed change of the SQL can replace.
+
 /// The destination of a sink's changes: a folder, a server or an external topic. ``SinkTask`` makes one call at a time,
 /// and repeats a call that throws.
 ///
@@ -32,8 +37,9 @@ package protocol SinkTarget: Sendable {
     /// Whether ``publish(_:)`` may begin while the log records the batch. See ``SinkBatch/isRecorded``.
     var awaitsRecord: Bool { get }
 
-    /// Whether ``open(_:)`` can find out that a batch has arrived. If not, the log notes it. After that the workers may
-    /// forget the batch's rows, one after the other, so a snapshot may have only some of them.
+    /// Whether ``open(_:)`` can find out that a batch has arrived. If not, the arrival is recorded in the log. A batch
+    /// cannot be repeated after its arrival: the workers then forget its rows, one worker after the other, so a
+    /// snapshot may have only some of them.
     var knowsArrival: Bool { get }
 
     /// Whether the target gets the first batch, and one after each change of the sink's input, even without rows. A
@@ -56,9 +62,9 @@ extension SinkTarget {
 /// A committed epoch, with everything that a replay needs to stop there.
 package struct SinkPoint: Sendable, Hashable {
     package var epoch: Epoch
-    /// The frontier, as a token.
+    /// The offset up to which the epoch has read each partition, encoded as text.
     package var frontier: String
-    /// The last tick below the frontier. nil before the first.
+    /// The pipeline's clock at the epoch: the time of the last clock tick that it has read. nil before the first tick.
     package var clock: Int64?
     /// See ``SinkDefinition/input``.
     package var input: Int64?
@@ -106,10 +112,10 @@ package struct SinkRecord: Sendable, Hashable {
         self.note = note
     }
 
-    /// `1`, the writer, then epoch, clock and frontier of both points, `-` for what is not there, and the note if there
-    /// is one. If an input was exchanged or rows were netted, `2`, the inputs of both points and `net` or `-` take the
-    /// place of the `1`. If rows were refused, `3`, the part, `leaves` or `-`, and `inherits` or `-` come before all
-    /// that.
+    /// The record as words with blanks between them. The basic form is `1`, the writer, then the epoch, clock and
+    /// frontier of both points, with `-` for a missing value, and then the note if there is one. If the sink's input
+    /// was replaced or rows were netted, the `1` becomes `2`, the inputs of both points, and `net` or `-`. If rows were
+    /// refused, four more words come first: `3`, the part, `leaves` or `-`, and `inherits` or `-`.
     package var encoded: [UInt8] {
         func text(_ point: SinkPoint?) -> String {
             guard let point else { return "- - -" }
@@ -123,7 +129,7 @@ package struct SinkRecord: Sendable, Hashable {
         return Array(("\(front)\(head) \(writer) \(text(from)) \(text(to))" + (note.map { " " + $0 } ?? "")).utf8)
     }
 
-    /// Parses ``encoded``. Returns nil if the bytes are not a record, or come from a later release.
+    /// Parses ``encoded``. Returns nil if the bytes are not a record, or come from a later version of Dataprism.
     package init?(_ bytes: [UInt8]) {
         var fields = String(decoding: bytes, as: UTF8.self).split(separator: " ")
         var (front, head): ([Substring], [Substring]) = (["3", "-", "-", "-"], ["2", "-", "-", "-"])

@@ -2,8 +2,13 @@ package import Dataflow
 package import Log
 internal import Reading
 
-// The task that runs one sink, and the feed from which it gets the changes of its input. A sink writes at its own pace
-// in this task, so a slow target does not hold up the views.
+// A sink writes the changes of a table or view (its *input*) to an external system (its *target*). This file has the
+// task that runs one sink, and the feed from which it gets the changes. The task writes at its own pace, so a slow
+// target does not hold up the views. It also handles the rows that the target refuses, which may be skipped and kept as
+// *dead letters*.
+//
+// Changes come by *epoch*, a numbered step of the pipeline. To *net* changes means to drop the additions and removals
+// that cancel each other.
 
 /// Gives a ``SinkTask`` the committed changes of the sink's input. For a target that ``SinkTarget/awaitsRecord``, the
 /// commit of the newest epoch may not be in the log yet.
@@ -27,10 +32,12 @@ package protocol SinkFeed: Sendable {
     /// Returns the changes after the last requested ones, which end with `epoch`. It takes and releases nothing.
     func laterChanges(after epoch: Epoch) async throws(ConnectorError) -> [Delta]
 
-    /// Whether vnodes have moved since an epoch, or are about to. The changes of a key may then lie on several workers.
+    /// Whether keys (in hash ranges called vnodes) have moved between workers since an epoch, or are about to. The
+    /// changes of one key may then lie on several workers.
     func hasMoved(since epoch: Epoch) async -> Bool
 
-    /// Keeps the newest committed epoch while `take` has the nodes take the changes up to it.
+    /// Calls `take` with the newest committed epoch, and keeps that epoch readable meanwhile. `take` makes each writing
+    /// node take its changes up to that epoch, and returns their count.
     func holdingNewest(_ take: @Sendable (SinkPoint) async throws(ConnectorError) -> Int64)
         async throws(ConnectorError) -> (upTo: SinkPoint, count: Int64)
 }
@@ -219,7 +226,7 @@ package actor SinkTask {
     }
 
     /// Appends a batch's record to the sink's log, once the batch's last epoch is committed. The log must not name an
-    /// epoch earlier, because after a crash the epoch's number could stand for other records.
+    /// uncommitted epoch, because after a crash that epoch's number could stand for other records.
     private func append(_ record: SinkRecord) async throws(ConnectorError) {
         guard await feed.waitForCommit(of: record.to.epoch) else { throw ConnectorError("the sink has stopped") }
         try await logging { () async throws(LogError) in

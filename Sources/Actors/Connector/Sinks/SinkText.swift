@@ -2,7 +2,10 @@ internal import Dataflow
 internal import Glibc
 package import Reading
 
-/// Formats the rows of a batch for a target, in slices of limited size.
+/// Turns a batch of changed rows into the bytes that a sink writes, in the sink's format, such as JSON or CSV.
+/// Connectors use it to make their files, requests and messages. A large batch is cut into *slices* of limited size,
+/// which are formatted one at a time (``SinkRows``). It also describes the rows that a target has refused, and can put
+/// parent rows before their children, for a table that refers to itself.
 ///
 /// The same changes give the same bytes, whatever the number of workers, so a batch that is repeated after a crash is
 /// identical. For this, rows are divided into slices by the hash of their key, and sorted. The rows of an ordered sink
@@ -31,7 +34,8 @@ package struct SinkText {
 
     package static func sliceCount(_ rows: Int, rowsMax: Int) -> Int { max(1, (rows + rowsMax - 1) / rowsMax) }
 
-    /// - Parameter isMessages: the transport itself removes a row that has a key.
+    /// - Parameter isMessages: whether each row becomes a message. If rows have a key, the transport then expresses a
+    ///   removal itself, and the format need not.
     package init(
         _ batch: SinkBatch, of sink: SinkDefinition, _ format: any RecordFormat, slices count: Int,
         isMessages: Bool = false, repeatsOldBatch: Bool = false, hasTombstones: Bool = false
@@ -144,7 +148,8 @@ package struct SinkText {
         let keyFormat: KeyFormat? = isMessages ? sink.keyFormat : .json
         let keyNames = key.map { sink.columns[$0].name }
         let rowEnd: [UInt8] = writer.rowEnd
-        // Tables take a line of empty fields for a row only if the file begins with one.
+        // A Dataprism table that reads CSV takes a line of empty fields for a row only if the file begins with such a
+        // line. So rows of only NULLs are written first.
         let leadsWithNulls: Bool = !ranks.isEmpty && !isMessages && sink.options["format"] == "csv"
         // Places that follow each other are mostly of one delta.
         var last: (delta: Int32, key: [Column], value: [Column], weights: Column?) = (-1, [], [], nil)

@@ -1,8 +1,10 @@
 package import Dataflow
 internal import Log
 
-// Lets a sink write from several nodes. Each call of the sink's target is encoded as a `SinkCall`, which a `SinkWriter`
-// carries out on the node of the task.
+// A sink with the option `tasks` writes to its external system from several nodes in parallel, and each of these
+// writers is a *task*. One node directs them all. It encodes each call of the connector's `SinkTarget`, such as
+// "prepare this batch", as a `SinkCall`. A `SinkWriter` carries the call out on the task's node, and returns a
+// `SinkAnswer`.
 
 /// One call of a ``SinkTarget``, for a task that may be on another node.
 package struct SinkCall: Sendable, Codable, Equatable {
@@ -91,9 +93,9 @@ package actor SinkWriter {
     }
 }
 
-/// The nodes that write for a sink with the option `tasks`, in one generation.
+/// The nodes that write for a sink with the option `tasks`, during one assignment of work to the cluster's nodes.
 package protocol SinkNodes: Sendable {
-    /// For each vnode, the task whose node has it.
+    /// For each vnode (a fixed hash range of keys), the task whose node has that vnode's rows.
     var owners: [Int] { get async }
     var taskCount: Int { get }
 

@@ -1,12 +1,15 @@
 package import Dataflow
 package import Log
 
-/// Presents all targets of a sink as one ``SinkTarget``. A sink has a target for each task, and gets new ones when its
-/// columns change.
+/// Lets one sink write to its external system from several nodes in parallel (the option `tasks`), and across changes
+/// of its columns. Each parallel writer is a *task* with its own connector object (*target*), and a change of columns
+/// needs new targets. This actor presents all these targets as one ``SinkTarget``, so that ``SinkTask``, which runs the
+/// sink, can treat them as one.
 ///
-/// A batch is divided into shares (``SinkShares``). All are prepared, the log records them as one, and then all are
-/// published. Usually each node takes its share from its own shards, and no row comes to this node. After a crash, a
-/// switch of the input or a refusal, the batch must be seen as a whole, and this node writes the same shares itself.
+/// A batch of changes is divided into one share for each task (``SinkShares``). All shares are prepared, the log
+/// records them as one batch, and then all are published. Usually each node takes its share from its own workers, and
+/// no row comes to this node: the rows are *afar*. After a crash, a switch of the sink to another query or a refused
+/// row, the batch must be seen as a whole, and this node writes the same shares itself.
 package actor SinkWriters: SinkTarget {
     private let sink: SinkDefinition
     private let connectors: ConnectorRegistry
@@ -170,7 +173,8 @@ package actor SinkWriters: SinkTarget {
         return Dictionary(uniqueKeysWithValues: open.map { ($0, shares.record(of: $0, record)) })
     }
 
-    /// A sink that only adds rows may have to take some back when its input is exchanged.
+    /// The sink's definition for one batch. Even a sink that only adds rows may have to remove some when it is switched
+    /// to another query.
     private func definition(for batch: SinkBatch) -> SinkDefinition {
         var sink: SinkDefinition = sink.with(input: batch.record.to.input)
         if sink.isAppendOnly, SinkBatch.removesRows(batch.changes) { sink.isAppendOnly = false }

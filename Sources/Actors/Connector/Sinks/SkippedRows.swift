@@ -1,12 +1,21 @@
 internal import Dataflow
 
-/// The changes that a sink has skipped, and that no later change has undone yet.
+/// Remembers the changes that a sink has skipped, so that a later change does not damage the sink's target.
 ///
-/// The target never had them. So the change that undoes one is withheld: it would hit an equal row that did arrive.
-/// Changes are known by a hash of the row and its sign. With a key, any later change of that key undoes one, and goes
-/// out.
+/// A sink writes added and removed rows to an external system, its target. If the target refuses a row, the sink may
+/// skip that change and keep it as a *dead letter*. Suppose that it skips the insertion of a row, and that the view
+/// later removes the same row. That removal *undoes* the skipped change. The target never got the row, so the removal
+/// could delete an equal row that did arrive. ``SinkTask`` uses this type to prevent that:
+///
+/// - If the sink has no key, a change is identified by a hash of its row and its sign. The opposite change undoes it,
+///   and is *withheld*: it is taken out of its batch.
+///
+/// - If the sink has a key, a change is identified by a hash of the key. Any later change of that key undoes it, and is
+///   written as usual.
+///
+/// In both cases, the skipped change is forgotten once it is undone.
 struct SkippedRows {
-    /// For each hash, how often the change was skipped, and the offset of its last dead letter.
+    /// For each hash, how often the change was skipped, and the offset of its newest dead letter in the log.
     private var changes: [UInt64: (count: Int, offset: Int64)] = [:]
 
     var isEmpty: Bool { changes.isEmpty }
@@ -25,7 +34,11 @@ struct SkippedRows {
         }
     }
 
-    /// The hash of each change or, with `undone`, of the change that it undoes. A `RESYNC` changes all hashes.
+    /// Returns the hash that identifies each change in `rows`. With `undone`, it returns instead the hash of the change
+    /// that each would undo: without a key, opposite changes have inverted hashes.
+    ///
+    /// `ALTER SINK … RESYNC` writes all rows again, so earlier skips no longer matter. It changes `forgetsUpTo`, which
+    /// salts the hashes, so that none of the earlier hashes matches.
     static func hashes(of rows: Delta, undone: Bool, _ sink: SinkDefinition) -> [UInt64] {
         let columns: [Column] = sink.key.isEmpty ? sink.withoutPlaces(rows).columns : sink.key.map { rows.columns[$0] }
         let types: [DataType] = sink.key.isEmpty ? sink.columns.map(\.type) : columns.map(\.type)
@@ -38,18 +51,19 @@ struct SkippedRows {
         }
     }
 
-    /// Whether any of these changes undoes a skipped one.
+    /// Whether any change in `batch` undoes a skipped change.
     func areUndone(by batch: [Delta], _ sink: SinkDefinition) -> Bool {
         !isEmpty && batch.contains { Self.hashes(of: $0, undone: true, sink).contains { count(of: $0) > 0 } }
     }
 
-    /// For a sink with a key: the hashes of the skipped changes that these undo.
+    /// For a sink with a key: the hashes of the skipped changes that `batch` undoes.
     func undone(by batch: [Delta], _ sink: SinkDefinition) -> [UInt64] {
         isEmpty
             ? [] : Set(batch.flatMap { Self.hashes(of: $0, undone: true, sink) }.filter { count(of: $0) > 0 }).sorted()
     }
 
-    /// Takes the changes that undo skipped ones out of a netted batch. Returns the hashes of those skipped ones.
+    /// For a sink without a key: removes from `batch` the changes that undo skipped changes, and returns the hashes of
+    /// these skipped changes. Opposite changes within the batch must have been cancelled before.
     func withhold(from batch: inout [Delta], _ sink: SinkDefinition) -> [UInt64] {
         var (rest, undone): (SkippedRows, [UInt64]) = (self, [])
         batch = batch.compactMap { delta in

@@ -1,5 +1,13 @@
 package import Log
 
+// A database source has one task that follows the database's change log, but some of its work happens outside that
+// task. Other nodes can help to read a large table's first copy, and while the source is not reading, somebody must
+// watch how much log the database keeps for it. This file has the protocol for such work, and the loops that run it on
+// a node.
+//
+// A source's *positions* are named values that it stores in Dataprism's log, mainly to remember how far it has read. To
+// *fence* a helper means that the log refuses its further appends.
+
 /// A source whose task can have other nodes read for it. These helpers communicate with the task through the source's
 /// positions.
 package protocol AuxiliaryTaskSource: SplitSource {
@@ -9,7 +17,8 @@ package protocol AuxiliaryTaskSource: SplitSource {
     /// Reads for the task as long as it wants help. ``SourceTask/fence(helper:)`` stops a helper from appending.
     func help(as name: String, _ task: SourceTask) async throws(ConnectorError)
 
-    /// While the task does not read: reports how many bytes the other side keeps for it, until it is cancelled.
+    /// Reports how many bytes the external system keeps for the source, again and again until it is cancelled. It is
+    /// called while the task does not read.
     func watch(token: String, _ positions: [String: [UInt8]], report: @Sendable (Int64?) async -> Void)
         async throws(ConnectorError)
 }

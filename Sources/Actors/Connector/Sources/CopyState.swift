@@ -1,6 +1,14 @@
 package import Dataflow
 internal import Synchronization
 
+// Support for sources that mirror the tables of a database, by first copying all rows and then following the changes.
+// The file has four parts: how complete such a copy is; how the source stores the schema changes that it finds in the
+// database, so that the cluster can react to them; how a running source gets a table's new columns without a restart;
+// and the generated key of a table that has none.
+//
+// A source's *positions* are named values that it stores in the log with its records. The tables that one source fills
+// are its *group*.
+
 /// Says how complete the log's copy of an external system's table is.
 package struct CopyState: Sendable {
     /// Whether the log has all rows, with all columns that are asked for.
@@ -22,7 +30,8 @@ extension [SchemaChange] {
 }
 
 extension TaskBatch {
-    /// Tells the driver how the other side differs from a topic's table.
+    /// Stores among the positions how the database's table differs from the Dataprism table with this topic. The node
+    /// that reacts to schema changes reads them there.
     package mutating func set(_ changes: [SchemaChange], of topic: String) throws(ConnectorError) {
         set(SchemaChange.positionName(topic), to: changes.isEmpty ? nil : try StoredJSON.bytes(changes))
     }
@@ -45,7 +54,8 @@ final class LiveSchemas: Sendable {
 }
 
 extension SourceStart {
-    /// Lets the task go on with a later state of its group. Returns false if it must begin anew for that.
+    /// Gives the running task a later definition of its tables, in which only columns outside the key may differ.
+    /// Returns false if more has changed, or if the connector copies no tables, so that the task must be restarted.
     package func adopt(_ later: SourceGroup) -> Bool {
         func rest(_ member: SourceGroup.Member) -> SourceGroup.Member {
             let table: TableSchema = member.schema

@@ -1,11 +1,16 @@
 internal import Dataflow
 package import Log
 
+// A source stores a *position* in the log that says how far it has read. The sources for files and for Kafka have one
+// position for their whole input, but the option `tasks` lets several tasks read that input in parallel. This file
+// gives each task its own copy of the position, and joins the copies when the number of tasks changes, so that no
+// record is lost or repeated. A *split* is the part of the input that one task reads, such as a file.
+
 /// A source with one position for all its splits, which several tasks can share: files, and Kafka.
 ///
-/// Each task has the splits of some of the table's partitions (``ConnectorWriter/share``). It begins at the source's
-/// position, and keeps a copy of its own from then on. When the number of tasks changes, the copies are joined again.
-/// So a source with one task has the position that it has always had.
+/// Each task reads the splits that go to some of the table's partitions (``ConnectorWriter/share``). It begins at the
+/// source's position, and keeps a copy of its own from then on. When the number of tasks changes, the copies are joined
+/// again. So a source with one task stores its position exactly as a source that was never divided.
 package protocol DividedSource: ConnectorSource {
     /// The position from which the tasks begin, if they must agree on more than `position` says. By default, nil.
     func start(from position: WholePosition?, partitionCount: Int) throws(ConnectorError) -> WholePosition?
@@ -36,7 +41,8 @@ package struct WholePosition: Sendable, Equatable {
     }
 }
 
-/// The partitions of a table that one task writes. Each has one writer, so the marks of origins never mix.
+/// The partitions of a table that one task writes. Each partition has one writer, so the markers that say which file or
+/// external partition the next records come from never mix.
 package struct TaskShare: Sendable {
     package let index: Int
     package let count: Int

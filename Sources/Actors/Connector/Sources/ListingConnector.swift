@@ -20,10 +20,11 @@ package enum TableFamily {
         "family", .text,
         "Set by [`CREATE SOURCES` and `CREATE SINKS`](databases.md#a-whole-schema), to follow new tables.")
 
-    /// The position that changes whenever the other side gets or loses a table.
+    /// The name of the entry among a source's stored positions that changes whenever the external database gets or
+    /// loses a table.
     package static let listPosition: String = "tables"
-    /// This prefix and a table's most exact spelling name a position. It says that the table has had a source already,
-    /// and needs no new one.
+    /// The prefix of the stored entries that mark a table as taken. The table's most exact spelling follows. Such a
+    /// table has had a source already, and needs no new one.
     package static let takenPrefix: String = "taken/"
 }
 

@@ -1,7 +1,10 @@
 package import Log
 
-/// Keeps the positions of all splits of a source, by reading the topic `_dataprism.splits.<source>` in order. All tasks
-/// of the source append to that topic, together with the records that the positions cover.
+/// Tells a source's tasks how far each part of the input has been read, so that they continue there after a restart.
+/// Each part, such as a file, is a *split*, and its progress is a named value called its *position*. All tasks of the
+/// source append changed positions to the log's topic `_dataprism.splits.<source>`, atomically with the records that
+/// the positions cover. This actor reads that topic in order, keeps the newest value of each position, and makes the
+/// summaries that keep the topic short.
 ///
 /// A record with the key `=name` sets a position, or removes it if it has no value. From time to time, a task appends a
 /// *summary* of all records below an offset X: a record `SX name` for each position, and then `EX`. The records below X
@@ -60,7 +63,8 @@ package actor PositionLog {
     /// The names of Dataprism's own entries.
     var ownNames: [String] { fold.own.keys.map { String($0.dropFirst()) } }
 
-    /// A record that changes nothing.
+    /// A record that changes no position. A task appends it and reads up to it, to be sure that it has seen all earlier
+    /// appends.
     static func barrier() -> RecordSet { RecordSet(bytes: [UInt8(ascii: "-")], lengths: [.init(key: 1, value: -1)]) }
 
     static func records(_ positions: [String: [UInt8]?]) -> RecordSet {

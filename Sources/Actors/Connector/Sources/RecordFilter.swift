@@ -2,6 +2,11 @@ package import Dataflow
 package import Log
 package import Reading
 
+// A source can first load a table's *history* from files, and then go on with its live input, such as a Kafka topic.
+// The two overlap, so live records that the files already had must be left out. This file has the hooks for that: a
+// filter between a source and the log, a way to preview a source's records without appending them, and stored entries
+// that survive a reset of the source. A source's *position* says how far it has read.
+
 /// Stands between a ``ConnectorSource`` and the log, and decides which of the source's records are appended.
 package protocol RecordFilter: Sendable {
     /// The records to append in place of these. An error ends the source's run.

@@ -1,8 +1,12 @@
 package import Dataflow
 internal import Reading
 
-/// The tables that one source feeds, as the control log describes them. They share the source's tasks and positions,
-/// and one append may span them. Most groups have one table.
+/// The tables that one source fills from an external system. Most sources fill one table. But a source that follows a
+/// database's change log fills many from one stream, and one transaction may span them. Such tables share the source's
+/// *tasks* (its parallel readers) and *positions* (how far it has read), and one append may span them.
+///
+/// Groups are derived from the catalog. The extension below sorts tables into groups, and makes the connector's source
+/// for a group.
 package struct SourceGroup: Sendable, Equatable, Codable {
     /// The table's topic if it has a source of its own. Otherwise the connector's name, a blank and the group's name.
     package var id: String
@@ -14,7 +18,8 @@ package struct SourceGroup: Sendable, Equatable, Codable {
         /// The table's schema. Its options include those of its connection.
         package var schema: TableSchema
         package var partitionCount: Int
-        /// The offset and the time of the control record that made the first table of its topic.
+        /// The offset and the time of the record in the cluster's control log that created the first table on this
+        /// topic.
         package var createdVersion: Int64
         package var createdTime: Int64
         package var orders: SinkOrders?
@@ -44,14 +49,16 @@ package struct SourceGroup: Sendable, Equatable, Codable {
 
     package var tables: [RelationID] { members.map(\.schema.id) }
 
-    /// What the control log calls a task: the id of its table, and for later tasks a slash and their number. A source
-    /// that tables share has its own id, so that it is not placed anew when one of them gets another version.
+    /// The name under which the cluster assigns a task to a node: the id of its table and, for all tasks but the first,
+    /// a slash and the task's number. A source that several tables share uses its own id instead, so that it is not
+    /// assigned anew when one of them gets another version.
     package func name(ofTask index: Int) -> String {
         let own: Member? = members.first { $0.schema.topic == id }
         return (own?.schema.id.rawValue ?? id) + (index == 0 ? "" : "/\(index)")
     }
 
-    /// Whether its tasks can go on from positions that were written for `earlier`, at this version of the catalog.
+    /// Whether this group's tasks can continue from positions that were written for the group `earlier`, at this
+    /// version of the catalog.
     func goesOn(from earlier: SourceGroup, at version: Int64) -> Bool {
         taskCount == earlier.taskCount
             && members.elementsEqual(earlier.members) { $0.isSame(as: $1) && !$0.isReset(after: version) }
@@ -102,7 +109,7 @@ extension ConnectorRegistry {
         return histories.source(loading: history, before: live, tables[0], self)
     }
 
-    /// The source of these tables without their history.
+    /// The source of these tables' live input, without the files of older records that it may have to load first.
     package func liveSource(for tables: [FedTable]) throws(ConnectorError) -> any SplitSource {
         guard let kind: any ConnectorKind = tables.first.flatMap({ kind(named: $0.schema.connector) }) else {
             throw ConnectorError("the source has no table", isFinal: true)

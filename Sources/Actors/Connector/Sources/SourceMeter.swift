@@ -1,8 +1,10 @@
 internal import Log
 internal import Synchronization
 
-// The channel through which a source's task reports its progress to the node. The task is restarted after a failure,
-// and each run is called a try, so the figures are kept outside the task.
+// A source's *task* reads an external system into tables, and users want to see how that is going. The task reports its
+// counts, its lag, notes and the *phase* of each table (how complete it is: loading, live, and so on) to a
+// `SourceMeter`, where the node reads them. The task is restarted after a failure, and each run is called a *try*, so
+// the figures are kept outside the task.
 
 /// The services of the node that a source's task uses.
 struct SourceHost: Sendable {

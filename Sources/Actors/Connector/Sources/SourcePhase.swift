@@ -1,4 +1,6 @@
-/// How complete the table is that a task of a source fills. Its cases are a stored format.
+/// Says how complete a table is that a source fills from an external system (the *other side*). While a source is still
+/// loading or has stopped, queries over its table lack rows, and their answers are marked as incomplete. Each of the
+/// source's parallel readers (*tasks*) reports a phase, and the log stores it, so the cases are a stored format.
 ///
 /// ```
 /// loading ──► live ──► finished
@@ -15,7 +17,7 @@ package enum SourcePhase: String, Hashable, Sendable, Codable {
     case finished
     /// The table has missed changes, and keeps its former rows until a new copy is complete.
     case copying
-    /// The table gets no changes, because its source is paused, is held or fails.
+    /// The table gets no changes, because its source is paused, waits for an administrator's permission, or fails.
     case stopped
 
     /// Whether the table is complete, so that answers over it need not be marked as incomplete.
@@ -26,7 +28,8 @@ package enum SourcePhase: String, Hashable, Sendable, Codable {
 package struct TaskPhases: Sendable {
     /// The phases by topic. A table is left out while the task cannot tell, so that the log keeps its last phase.
     package var byTopic: [String: SourcePhase] = [:]
-    /// Counts the task's declarations. Pass it to ``Connector/confirmPhases(_:)`` once the log has these phases.
+    /// How often the task has declared phases itself. Pass this number to ``Connector/confirmPhases(_:)`` once the log
+    /// has these phases, because the task waits for that.
     package var declaration: Int = 0
     /// Whether the task has appended any record.
     package var hasAppended: Bool = false

@@ -2,11 +2,14 @@ internal import Dataflow
 internal import FoundationEssentials
 package import Log
 
-/// Starts one task of a source. ``Connector`` calls ``run(_:)`` for each try.
+/// Starts one *task* of a source, which is one of the parallel readers that copy an external system into tables. Before
+/// it reads, the task must make sure that no earlier process still appends for it, and that the stored read *positions*
+/// fit the source's present definition. ``Connector`` calls ``run(_:)`` for the first start and after each failure.
 ///
-/// A try opens the task's writer, which fences the task's previous process, and reads the stored positions. If the
-/// source's tables or its number of tasks have changed, it carries out the steps that ``SplitMove`` decides on. Only
-/// then does it run the connector's own code.
+/// A start opens the task's log writer, which *fences* the previous process (the log refuses its appends), and reads
+/// the positions. Among them is the *plan*: the tables (the *group*) and the number of tasks for which they were
+/// written. If these have changed, or a table was reset, the task carries out the steps that ``SplitMove`` decides on,
+/// and writes a new plan. Only then does it run the connector's own code.
 package struct SourceStart: Sendable {
     package let group: SourceGroup
     let schemas: LiveSchemas = LiveSchemas()
@@ -24,7 +27,8 @@ package struct SourceStart: Sendable {
         (self.group, self.index, self.version, self.connectors) = (group, index, version, connectors)
     }
 
-    /// The source whose positions are in this topic, if it has had tables that were not cleaned up after.
+    /// Returns the source whose positions are in this topic, as its stored plan describes it. Returns nil if the plan
+    /// lists no tables, so that nothing is left to clean up.
     package static func source(withPositionsIn topic: String, _ log: any EventLog) async throws(ConnectorError)
         -> SourceGroup?
     {
@@ -99,7 +103,8 @@ package struct SourceStart: Sendable {
         }
     }
 
-    /// The source whose task has this writer. nil for other writers.
+    /// Returns the id of the source to which the log writer `id` belongs. nil if the writer is not that of a source's
+    /// task.
     package static func source(ofWriter id: String) -> String? {
         let parts: [Substring] = id.split(separator: ".", omittingEmptySubsequences: false)
         guard parts.count > 2, parts[0] == "_dataprism", ["connector", "task"].contains(parts[1]) else { return nil }
@@ -176,7 +181,8 @@ package struct SourceStart: Sendable {
         try await append(PositionLog.records(entries), writer, stored)
     }
 
-    /// Takes the steps that are due. Returns the token of the plan that holds then.
+    /// Carries out the steps that ``SplitMove`` demands. Returns the ``SourceTask/token`` of the plan that is valid
+    /// afterwards.
     private func move(
         from old: Plan?, _ writer: any LogWriter, _ stored: PositionLog, _ host: SourceHost
     ) async throws(ConnectorError) -> String {

@@ -3,14 +3,20 @@ package import Log
 package import Reading
 internal import Synchronization
 
-/// The interface through which one task of a ``SplitSource`` reads positions and appends records.
+/// The interface through which a connector's code appends the records that it has read from an external system (the
+/// *other side*) to the log, and reports its status.
+///
+/// The input of a ``SplitSource`` consists of *splits*, such as files, which several *tasks* read in parallel. Each
+/// task has one instance of this class. A split's *position* says how far it has been read, and is stored atomically
+/// with the records, so that a restart neither loses nor repeats any.
 ///
 /// The source finds its splits with `owns`, and reads where they stand with ``positions()``. It then puts records and
 /// their new positions into a ``TaskBatch``, and calls ``append(_:)`` or ``submit(_:synced:)``. A background task joins
 /// waiting batches into appends, so the source can read on while the log syncs.
 ///
-/// Batches reach the log in order, and each is atomic. After a failed append, no later batch is appended. The writer is
-/// fenced when the task starts elsewhere, so the positions always match the records in the log.
+/// Batches reach the log in order, and each is atomic. After a failed append, no later batch is appended. When the task
+/// starts on another node, this writer is *fenced* (the log refuses its appends), so the positions always match the
+/// records in the log.
 package final class SourceTask: Sendable {
     /// The task's number, from 0.
     package let index: Int
@@ -44,7 +50,7 @@ package final class SourceTask: Sendable {
         var size: Int = 0
         var synced: [@Sendable () -> Void] = []
         var waiters: [CheckedContinuation<ConnectorError?, Never>] = []
-        /// What readers are told once these records are in the log.
+        /// The external position that waiting queries are told once these records are in the log.
         var report: SourceProgress.Report?
 
         var mayWait: Bool { waiters.isEmpty && size < SourceTask.gatheredBytesMax }
@@ -71,7 +77,8 @@ package final class SourceTask: Sendable {
     /// The name of the position with the last ``PartitionAppend/orderedAt``. The next task may run where the clock is
     /// behind.
     private static let orderName: String = "ordered at"
-    /// The least distance between two such times, in microseconds. A look-up dates the rows of a copy into that gap.
+    /// The least distance between two such times, in microseconds. A look-up join gives the rows of a table's copy
+    /// times within that gap.
     private static let orderStep: Int64 = 1000
 
     /// Batches stop waiting for more at this size. A larger append costs more for its bytes than for its sync.
@@ -113,11 +120,12 @@ package final class SourceTask: Sendable {
         try await append(batch)
     }
 
-    /// Announces all origins that the source knows at first, once in the table's life, so that no split makes a later
-    /// one late. Every task calls it before its first record, and it returns when they are in the log. Each origin
-    /// then holds back the watermark until it is marked as idle or ended.
+    /// Announces the origins (ordered inputs, such as files) that the source knows at first, once in the table's life.
+    /// Otherwise the event times of the first origin that is read would make the records of the others late. Every task
+    /// calls it before its first record, and it returns when the announcements are in the log. Each origin then holds
+    /// back the table's watermark until it is marked as idle or ended.
     ///
-    /// - Parameter partitions: of the origins, if they are not the origins' own.
+    /// - Parameter partitions: the partition of each origin. With nil, each origin chooses its partition itself.
     package func announce(
         _ origins: [Origin], in table: FedTable, partitions: [Int]? = nil
     ) async throws(ConnectorError) {
@@ -204,8 +212,9 @@ package final class SourceTask: Sendable {
         signal.notify()
     }
 
-    /// For a source whose tables have different phases, which its lag cannot tell. It returns when the log has all
-    /// batches that were submitted and then these phases. So no node shows a later batch without knowing the phases.
+    /// Declares how complete each table is (its *phase*), for a source whose tables differ in that, so that its lag
+    /// cannot tell. It returns when the log has all batches that were submitted and then these phases. So no node shows
+    /// a later batch without knowing the phases.
     ///
     /// - Parameter phases: by topic. A table that is left out keeps the phase that the log has.
     package func declare(_ phases: [String: SourcePhase]) async throws(ConnectorError) {
@@ -423,7 +432,8 @@ package final class SourceTask: Sendable {
         }
     }
 
-    /// Lets a few records wait for more, until the next epoch is due. `wait` returns how many bytes there are then.
+    /// Lets a few records wait for more, until the next epoch (step of the pipeline) is due, since no view would show
+    /// them sooner. `wait` sleeps for at most the given time, and returns how many bytes are waiting then.
     private func waitForEpoch<Failure>(with before: Int, _ wait: (Duration) async throws(Failure) -> Int)
         async throws(Failure)
     {

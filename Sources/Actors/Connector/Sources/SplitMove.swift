@@ -1,8 +1,13 @@
-/// Says what a task of a source must do before it reads, so that two tasks never own one split. It does no I/O.
+/// Decides what a source's task must do before it reads, when the source's definition may have changed. A source reads
+/// an external system with several parallel *tasks*. Each owns some *splits* (parts of the input, such as files), and
+/// stores *positions* that say how far it has read them. If a user changes the number of tasks, or adds, drops or
+/// resets a table, the splits get other owners, and two tasks must never read the same split. This type does no I/O:
+/// ``SourceStart`` carries out its steps.
 ///
-/// Among a source's positions is a *plan*: the tables and the number of tasks for which they were written. If that is
-/// no longer true, task 0 moves the splits, and the others wait for its new plan. Each step can be repeated until that
-/// is written. So after a crash, the next task 0 begins again.
+/// Among a source's positions is a *plan*: the tables and the number of tasks for which they were written. If the plan
+/// is out of date, task 0 *fences* the old tasks (the log refuses their appends), rearranges the positions and writes a
+/// new plan, while the other tasks wait. Each step can be repeated until the new plan is written. So after a crash, the
+/// next task 0 begins again.
 package enum SplitMove {
     /// The tables and the number of tasks for which a source's positions were written. This is a stored format.
     package struct Plan: Codable, Sendable {
@@ -54,7 +59,7 @@ package enum SplitMove {
         if let plan, plan.revokedAt == nil, group.goesOn(from: plan.group, at: plan.version) {
             return .read(after: task == 0 && plan.group != group && plan.version < version ? [.writePlan] : [])
         }
-        // For the same catalog, an earlier release may have run more tasks.
+        // An earlier version of Dataprism may have run more tasks for the same catalog.
         if let plan, (plan.version, group.taskCount) >= (version, plan.group.taskCount) { return .giveUp }
         guard task == 0 else { return .wait }
         guard plan?.revokedAt ?? .min <= version else { return .giveUp }

@@ -1,7 +1,11 @@
 package import Dataflow
 
-/// A source whose input has *splits*: partitions, files, objects, chunks of a table, parameters of an API, consumers of
-/// a queue. Its tasks run on all nodes. Each lists the splits, as often as it likes, and reads those that it owns.
+/// The protocol that a connector implements to read an external system (the *other side*) into tables, in parallel.
+///
+/// The input consists of *splits*: partitions, files, objects, chunks of a table, parameters of an API, or consumers of
+/// a queue. The source runs as several *tasks*, spread over all nodes. Each task lists the splits, as often as it
+/// likes, and reads those that it owns. With the records it stores each split's *position*, which says where to
+/// continue after a restart.
 ///
 /// What to do for:
 /// - records and positions: put both into a `TaskBatch`. `append` returns after the sync. `submit` returns at once,
@@ -50,7 +54,7 @@ extension SplitSource {
 /// A table that a source feeds.
 package struct FedTable: Sendable {
     /// The table's schema. Its options include those of its connection. Identify a table by `schema.topic`, which stays
-    /// the same through renames and releases.
+    /// the same when the table is renamed or its definition is changed.
     package var schema: TableSchema
     package let context: SourceContext
     package let partitionCount: Int

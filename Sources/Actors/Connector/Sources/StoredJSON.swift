@@ -1,6 +1,8 @@
 internal import FoundationEssentials
 
-/// Encodes and decodes the positions that sources store as JSON.
+/// Encodes and decodes as JSON the *positions* that a source stores in the log, to remember how far it has read its
+/// external system. It turns failures into connector errors. A position that cannot be decoded stops the source for
+/// good, because trying again would not help.
 package enum StoredJSON {
     package static func bytes(_ value: some Encodable) throws(ConnectorError) -> [UInt8] {
         do { return Array(try JSONEncoder().encode(value)) } catch {

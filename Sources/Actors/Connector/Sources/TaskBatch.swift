@@ -2,8 +2,13 @@ internal import Dataflow
 package import Log
 package import Reading
 
-/// Records for the tables of a group, and the positions that cover them. All of it is appended or none, and no view or
-/// query sees a part of it.
+/// The unit in which a source appends what it has read from an external system: records for one or more of its tables,
+/// together with the *positions* that say how far the input has now been read. All of it is appended or none, so a
+/// restart neither loses nor repeats records, and no view or query sees a part of a batch. A connector fills a batch,
+/// and passes it to its ``SourceTask``.
+///
+/// A *split* is one part of the input, such as a file. An *origin* labels the records of one ordered split, so that
+/// their event times are judged apart from those of other splits.
 package struct TaskBatch: Sendable {
     struct Part: Sendable {
         let topic: String
@@ -51,7 +56,8 @@ package struct TaskBatch: Sendable {
         bytes += records.bytes.count
     }
 
-    /// Adds a dead letter. `record` is what could not be read, if there is such a thing.
+    /// Adds a dead letter, which tells users that some input was refused and why. `record` is the input that could not
+    /// be read, if there is any.
     package mutating func refuse(_ record: [UInt8] = [], because reason: String, in table: FedTable) {
         var refusal: [UInt8] = []
         record.withUnsafeBytes { RefusedRecord.append($0, because: reason, to: &refusal) }
@@ -69,7 +75,8 @@ package struct TaskBatch: Sendable {
     }
 
     /// Removes the rows of a table with a key that no record has touched since its partitions had these ends
-    /// (``SourceTask/ends(of:)``).
+    /// (``SourceTask/ends(of:)``). After a source has copied a whole table again, these are the rows that no longer
+    /// exist.
     package mutating func sweep(_ table: FedTable, below ends: [Int64]) {
         for (partition, end) in ends.enumerated() where end > 0 {
             add(marks: RecordSet(marks: [.sweep(below: end)]), to: table.schema.topic, partition: partition)
@@ -80,7 +87,7 @@ package struct TaskBatch: Sendable {
         parts.append(Part(topic: topic, records: marks, partition: partition, isMark: true))
     }
 
-    /// Adds records whose partition is settled, whatever keys they have.
+    /// Adds records to the given partition, whatever keys they have.
     package mutating func add(placed records: RecordSet, to topic: String, partition: Int) {
         guard records.count > 0 else { return }
         parts.append(Part(topic: topic, records: records, partition: partition))

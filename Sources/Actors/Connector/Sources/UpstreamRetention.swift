@@ -1,9 +1,11 @@
-/// Says how much an external system keeps for a source that is not reading. Records are lost at the first limit that is
-/// reached: of time, of records or of bytes.
+/// Says how long a source can be stopped before its external system deletes records that the source has not read, as
+/// Kafka does at the end of a topic's retention. `dataprism plan stop` shows this to a user who considers stopping a
+/// source. Records are lost at the first limit that is reached: of time, of records or of bytes.
 package struct UpstreamRetention: Sendable {
     /// Names what keeps the records, such as `the Kafka topic "orders"`.
     package var subject: String
-    /// A sentence: what is lost at a limit. Without limits, why nothing is, or why that is not known.
+    /// A sentence for the user that says what is lost at a limit. If there are no limits, it says why nothing is lost,
+    /// or why that is not known.
     package var outcome: String
     /// Whether it is sure that nothing is lost.
     package var isEndless: Bool
