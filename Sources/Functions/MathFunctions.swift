@@ -1,7 +1,8 @@
 import Glibc
 
-/// Mathematical functions other than the arithmetic operators: exponentials, trigonometry, divisors, shifts,
-/// histograms.
+/// Defines SQL's mathematical functions, with PostgreSQL's results and errors: trigonometry, powers and logarithms of
+/// `numeric`, `factorial`, `gcd`, `lcm` and `div`, the scale of a `numeric`, bit shifts and `~`, the operators for
+/// absolute value and roots, and `width_bucket`. ``FunctionRegistry`` collects the entries from ``all``.
 enum MathFunctions {
     static let all: [ScalarFunction] =
         trigonometry + angles + exponentials + divisors(Int32.self, .integer) + divisors(Int64.self, .bigint)

@@ -1,5 +1,9 @@
-/// Applies type modifiers to values: `cast_length` (varchar(n), char(n)), `cast_fraction` (time types) and
-/// `cast_fields` (interval). Modifiers of arrays apply to each element. `numeric_scale` is in ``NumericFunctions``.
+/// A SQL type may have a *modifier* that limits its values, like the 10 in `varchar(10)` or the 3 in `timestamp(3)`.
+/// When a value is cast to such a type, the query plan calls one of these functions to cut, pad or round the value:
+/// `cast_length` (varchar(n), char(n)), `cast_fraction` (time types) or `cast_fields` (interval). `numeric_scale`, for
+/// `numeric(p, s)`, is in ``NumericFunctions``.
+///
+/// The modifier of an array applies to each element. ``array(_:)`` makes those variants, and other files use it too.
 enum ModifierFunctions {
     static let all: [ScalarFunction] = scalars + scalars.map { array($0) } + [array(numericScale)]
 
@@ -80,7 +84,7 @@ enum ModifierFunctions {
         return row.interval(0).cut(to: field, digits: row.integer(2))
     }
 
-    /// Applies the function to each element of an array.
+    /// Returns a variant of `function` that takes an array as its first argument, and is applied to each element.
     static func array(_ function: ScalarFunction) -> ScalarFunction {
         let (element, type) = (function.result, DataType.array(of: function.arguments[0]))
         return ScalarFunction(

@@ -1,5 +1,9 @@
-/// Functions and operators of `inet` and `cidr`. Plans represent these types as texts, so only the binder can choose
-/// among these functions.
+/// Implements PostgreSQL's functions and operators for IP addresses and networks (`inet` and `cidr`): casts, sort keys,
+/// parts such as `host` and `netmask`, containment tests such as `<<`, and address arithmetic.
+///
+/// At run time, an address is a plain text such as `10.0.0.0/8`, so the argument types cannot select a function. The
+/// functions therefore have internal names, like `network_within`. The binder, the stage of the SQL compiler that still
+/// knows the declared types, translates the user's calls into these names.
 package enum NetworkFunctions {
     /// The keys of these functions begin with this prefix.
     package static let prefix: String = "network_"
@@ -16,7 +20,7 @@ package enum NetworkFunctions {
         }
     }
 
-    /// `body` gets the first argument.
+    /// Makes a function that returns an address. `body` gets the first argument, already parsed, and the whole row.
     private static func address(
         _ name: String, _ more: DataType..., isNetwork: Bool = false,
         body: @escaping @Sendable (NetworkAddress, ArgumentRow) throws(RowFailure) -> NetworkAddress
@@ -92,7 +96,8 @@ package enum NetworkFunctions {
         test("overlaps") { $0.contains($1) || $1.contains($0) }, test("same_family") { $0.width == $1.width },
     ]
 
-    /// The tests of operators with ANY and ALL.
+    /// The variants of ``tests`` for an operator with ANY or ALL, which compare an address with each element of an
+    /// array.
     private static let quantifiedTests: [ScalarFunction] = tests.filter { $0.name != prefix + "same_family" }.flatMap {
         test in
         [false, true].map { isAll in

@@ -1,4 +1,6 @@
-/// Arithmetic, rounding and signs of `numeric`.
+/// Defines SQL's operators and basic functions for the exact decimal type `numeric`: arithmetic, rounding, signs,
+/// `sqrt`, and the cast to `numeric(precision, scale)`. ``Decimal`` does the computing; these entries add PostgreSQL's
+/// errors, and ``FunctionRegistry`` collects them.
 enum NumericFunctions {
     static let all: [ScalarFunction] = [
         Kernels.rowBinary("+", .numeric, .numeric, .numeric, "Sum, at the larger of the two scales.") {

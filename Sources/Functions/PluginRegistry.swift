@@ -1,14 +1,17 @@
 internal import Synchronization
 
-// The process-wide registry of what loaded plug-ins provide. An *item* is a function, a processor or a connector of a
-// plug-in. The Plugins module adds the items, the SQL compiler finds them by name, and workers find them by key.
-// `PluginPurity` records the functions that were found not to be pure.
+// Users extend Dataprism with plug-ins, which provide *items*: functions, stateful processors and connectors. This file
+// is the process-wide registry of those items. The Plugins module adds them, the SQL compiler finds them by name, and
+// the threads that compute views find them by *key*, the string by which a stored query plan names an item.
+//
+// A function in a view must be *pure*: the same arguments must give the same result, or else the view could not take a
+// row back later. `PluginPurity` records the functions that were found to break this rule.
 
 /// The name, version and types that a plug-in declares for one of its items.
 package struct PluginSignature: Hashable, Sendable {
     package enum Kind: String, Sendable {
         case scalar, table, aggregate, processor, source, sink
-        /// Code that is not pure. Only a recorded function calls it.
+        /// Code that is not pure. Only a *recorded function*, whose answers are kept in the log, calls it.
         case recorded
     }
 
@@ -34,7 +37,7 @@ package struct PluginSignature: Hashable, Sendable {
     /// The name of its plug-in.
     package let plugin: String
     package let help: String
-    /// Its name in deployed graphs, such as `plugin score@2(bigint) scalar(text)`. It is a stored format.
+    /// The item's name in stored query plans, such as `plugin score@2(bigint) scalar(text)`. This is a stored format.
     package let key: String
 
     package init(
@@ -147,7 +150,8 @@ package enum PluginRegistry {
     }
 }
 
-/// Finds functions that are not pure. While a check is under way, plug-ins compute each batch twice.
+/// Records which functions of plug-ins have given different results for the same arguments. Between ``beginCheck()``
+/// and ``endCheck()``, as in `dataprism test`, plug-ins compute each batch twice to find such functions.
 package enum PluginPurity {
     private static let checks: Atomic<Int> = Atomic(0)
     private static let found: Mutex<[String: String]> = Mutex([:])
@@ -169,6 +173,6 @@ package enum PluginPurity {
             + "Make it pure and raise its version, or make it a recorded function"
     }
 
-    /// What has shown that the item is not pure. nil if nothing has.
+    /// Returns the recorded evidence that the item is not pure, or nil if there is none.
     package static func finding(of key: String) -> String? { found.withLock { $0[key] } }
 }

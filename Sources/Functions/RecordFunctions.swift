@@ -1,4 +1,6 @@
-/// Functions for SQL's row values. Plans represent a row value as a text in PostgreSQL's form, such as `(1,"a b",)`.
+/// SQL can treat several values as one, as in `ROW(1, 'a b', NULL)`. At run time, Dataprism holds such a *row value* as
+/// a text in PostgreSQL's form: `(1,"a b",)`. The SQL compiler inserts calls of these internal functions to build that
+/// text, to split it into fields, and to compare and sort rows by the values of their fields and not by their text.
 package enum RecordFunctions {
     /// The name of the function that quotes a field's text for use in a row.
     package static let quote: String = "record_quote"
@@ -8,8 +10,9 @@ package enum RecordFunctions {
     /// field: see ``letter(for:)``.
     package static let rank: String = "record_rank"
 
-    /// The name of the function that returns its third argument if that row equals the first, and otherwise the first.
-    /// The second argument is as for ``rank``.
+    /// The name of the function that lets equal rows in an array be compared as texts, although they may be spelt
+    /// differently, like `(1.0)` and `(1.00)`. It replaces each element of its first argument that equals the third
+    /// argument by the text of the third. The second argument is as for ``rank``.
     package static let unify: String = "record_unify"
 
     private static let sorted: [DataType] = [.text, .numeric, .double, .timestamptz, .interval]

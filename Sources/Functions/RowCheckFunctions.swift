@@ -1,5 +1,6 @@
-/// Functions that the planner inserts to enforce a rule at run time. `single_row` fails if a count of rows is above
-/// one, and `row_check` fails with a given error if a condition is false.
+/// Some SQL rules can be checked only while a query runs: a subquery that is used as a value, for example, must not
+/// return two rows. These internal functions let a query plan enforce such rules. `single_row` fails if a count of rows
+/// is above one, and `row_check` fails with a given error if a condition is false. Otherwise both return true.
 enum RowCheckFunctions {
     static let all: [ScalarFunction] = [
         ScalarFunction(

@@ -12,8 +12,8 @@ package struct ScalarFunction: Sendable {
     package let isStrict: Bool
     /// What the value may depend on besides the arguments. A function that a view may call depends on nothing else.
     package let volatility: Volatility
-    /// A call takes much longer than looking a text up, so results are kept for texts that come again
-    /// (``KnownResults``).
+    /// Whether a call takes much longer than a lookup of its text argument. If so, results are cached for texts that
+    /// come again (``KnownResults``).
     package var isCostly = false
     /// One sentence for the function reference.
     package let documentation: String
@@ -27,9 +27,10 @@ package struct ScalarFunction: Sendable {
 
     /// Computes a batch. All `arguments` have `count` rows, and so has the result, whose type is ``result``.
     ///
-    /// For a strict function, `validity` marks the rows whose arguments are all values. The evaluator applies it to the
-    /// result, so the kernel only adds its own NULLs, and must not report errors for the other rows. Kernels never
-    /// trap, whatever bits an invalid row holds. For other functions, it marks the rows whose result is needed.
+    /// For a strict function, `validity` marks the rows in which no argument is NULL. The evaluator makes the result
+    /// NULL in the other rows, so the kernel need not, and it must not report errors for them. Kernels never trap,
+    /// whatever bits such a row holds. For a function that is not strict, `validity` marks the rows whose result is
+    /// needed.
     package typealias Kernel =
         @Sendable (_ arguments: [Column], _ count: Int, _ validity: Validity?, _ errors: inout [RowError]) -> Column
 
@@ -45,7 +46,8 @@ package struct ScalarFunction: Sendable {
         self.volatility = volatility
         self.documentation = documentation
         let readsArrays = result == .numeric && arguments.contains { $0.element == .numeric || $0.bound == .numeric }
-        // The result takes over the wide numbers that the function made or got from its arguments.
+        // A *wide* number (over 38 digits) only points to its digits, which lie in an argument or in the thread's
+        // scratch memory. The wrapper makes the result column own these digits, and then frees the scratch memory.
         self.kernel = { arguments, count, validity, errors in
             let scratch = DecimalScratch.count
             let made = kernel(arguments, count, validity, &errors)
@@ -55,6 +57,7 @@ package struct ScalarFunction: Sendable {
         }
     }
 
-    /// The function's name in deployed graphs: `name(type,type)`. Never change it after a release.
+    /// The function's name in stored query plans: `name(type,type)`. Never change it once a version of Dataprism has
+    /// shipped with it.
     package var key: String { "\(name)(\(arguments.map(\.name).joined(separator: ",")))" }
 }

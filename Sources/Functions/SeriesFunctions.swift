@@ -1,4 +1,6 @@
-/// The signatures of `generate_series`, which returns a row for each step between two bounds.
+/// Implements SQL's `generate_series` for integers, numerics and timestamps. It returns a row for each step between two
+/// bounds: `generate_series(1, 5, 2)` gives 1, 3 and 5. Each overload handles a whole batch of input rows, and notes
+/// for each output row which input row it came from.
 enum SeriesFunctions {
     static let all: [TableFunction] =
         integers(.integer, Int32.self) + integers(.bigint, Int64.self) + numerics + [

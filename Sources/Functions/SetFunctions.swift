@@ -46,9 +46,9 @@ enum SetFunctions {
         mutating func add(utf8: UnsafeBufferPointer<UInt8>) throws(RowFailure) { try add { $0[0].append(utf8: utf8) } }
     }
 
-    /// A function that does so much work per row that the cost of a call does not matter. `row` is called for each row
-    /// without NULL arguments (for each row at all if the function is not strict), and adds rows or fails. `state`
-    /// lasts for the batch, so one row can keep what the next ones can use.
+    /// Makes a set-returning function from a closure for one input row. Use it where a row takes so much work that the
+    /// cost of a call does not matter. `row` adds output rows or fails. If the function is strict, `row` is not called
+    /// for rows with a NULL argument. `state` lasts for the batch, so it can cache things such as a compiled pattern.
     static func function<State>(
         _ name: String, _ arguments: [DataType], _ columns: [TableFunction.Output], signature: String? = nil,
         isStrict: Bool = true, _ documentation: String, state makeState: @escaping @Sendable () -> State,

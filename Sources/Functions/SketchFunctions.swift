@@ -1,11 +1,13 @@
 internal import Glibc
 
-/// The functions from which the planner builds approximate aggregates. Their results depend neither on the order of
-/// rows nor on the workers.
+/// `approx_count_distinct` and approximate percentiles save memory by mapping many values to few. The SQL compiler
+/// rewrites these aggregates with the internal functions in this file. The results depend neither on the order of rows
+/// nor on how the rows are divided among threads.
 ///
-/// Distinct values are counted with Flajolet and Martin's sketch. A value's hash picks one of 2^*bits* rows, and in
-/// that row one of 32 cells, each half as likely as the one before. The number of cells that were hit gives an estimate
-/// of the number of values.
+/// Distinct values are counted with Flajolet and Martin's sketch, a grid of cells. `sketch_cell` hashes a value to one
+/// of 2^*bits* rows, and in that row to one of 32 cells, each half as likely as the one before. `sketch_count`
+/// estimates the number of values from the number of cells that were hit. For percentiles, `sketch_round` rounds each
+/// value, so that few distinct values remain.
 package enum SketchFunctions {
     package static let cell: String = "sketch_cell"
     package static let count: String = "sketch_count"

@@ -1,5 +1,7 @@
-/// One signature of a set-returning SQL function, such as `unnest`, with its *kernel*: the closure that makes the
-/// output rows for a whole batch of input rows. ``TableFunctionRegistry`` lists all of them.
+/// Describes one overload of a set-returning SQL function, such as `unnest`, which turns each input row into any number
+/// of output rows. It has the function's name, its types, and its *kernel*: the closure that makes the output rows for
+/// a whole batch of input rows. ``TableFunctionRegistry``, further down, finds these functions for the SQL compiler and
+/// for running queries.
 package struct TableFunction: Sendable {
     /// A column of its result.
     package struct Output: Hashable, Sendable {
@@ -58,10 +60,11 @@ package struct TableFunction: Sendable {
         self.kernel = kernel
     }
 
-    /// The function's name in deployed graphs. Never change it after a release.
+    /// The function's name in stored query plans. Never change it once a version of Dataprism has shipped with it.
     package var key: String { FunctionKey.of(name, arguments) }
 
-    /// The most rows that one input row may give. Doubling it doubles what a single row can make an epoch hold.
+    /// The most rows that one input row may give. The limit bounds the memory that a single row can make one step of
+    /// the pipeline hold.
     package static let rowsMax = 1_000_000
 
     package static func tooMany(_ name: String, row: Int) -> RowError {

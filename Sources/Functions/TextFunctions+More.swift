@@ -1,4 +1,5 @@
-/// Less common text functions: overlay, initcap, hexadecimal numbers, and escapes of patterns and of Unicode.
+/// Defines the less common SQL functions of text, which ``TextFunctions/all`` includes: `overlay`, `initcap`, `to_hex`,
+/// the prefix test `^@`, `like_escape` (for `LIKE … ESCAPE`), `unistr` and `pg_client_encoding`.
 extension TextFunctions {
     static let more: [ScalarFunction] = [
         RowKernels.bytes(

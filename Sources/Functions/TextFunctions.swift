@@ -2,7 +2,10 @@ internal import CMalloc
 internal import CRecords
 import Glibc
 
-/// Functions of text. Lengths and positions count characters (code points), as PostgreSQL's do.
+/// Defines SQL's common functions of text: concatenation, lengths, substrings, trimming, searching and LIKE, case,
+/// replacing and padding. The helpers at the end count, slice and search UTF-8 bytes, and other files use them too.
+///
+/// Lengths and positions count characters (code points), as PostgreSQL's do.
 enum TextFunctions {
     typealias Bytes = TextKernels.Bytes
 
@@ -130,7 +133,7 @@ enum TextFunctions {
             },
         ]
         + [DataType.text, .character].flatMap { type in
-            // Blanks at the end of a character value count.
+            // Trailing blanks of a `character(n)` value take part in the match, so that type has overloads of its own.
             [
                 like("~~", type, "LIKE.", foldCase: false, negated: false),
                 like("!~~", type, "NOT LIKE.", foldCase: false, negated: true),
@@ -270,7 +273,7 @@ enum TextFunctions {
 
     // MARK: one row
 
-    /// Counts code points, which are the bytes that do not continue one.
+    /// Counts code points, by counting the bytes that are not UTF-8 continuation bytes.
     @inline(__always)
     static func characters(_ text: Bytes) -> Int {
         guard let base = UnsafeRawPointer(text.baseAddress) else { return 0 }

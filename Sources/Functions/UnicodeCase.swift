@@ -1,6 +1,8 @@
 internal import CRecords
 
-/// Upper and lower case by Unicode's simple mappings, which turn one character into one character.
+/// Converts UTF-8 text to upper or lower case, for SQL's `upper`, `lower`, `initcap`, ILIKE and full-text search. It
+/// uses Unicode's *simple* mappings, which turn one character into one character, whereas Swift's `uppercased()` turns
+/// `ß` into `SS`. ASCII text takes a fast path.
 enum UnicodeCase {
     /// The mappings of all planes that have letters with case (everything below U+1F000), built on first use.
     private static let upperTable = table { upper($0) }

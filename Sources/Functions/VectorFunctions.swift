@@ -1,5 +1,9 @@
-/// Functions and operators of pgvector's `vector`. Plans represent a vector as a `real[]`, so only the binder can
-/// choose among these functions.
+/// Implements the functions and operators of `vector`, the type for embeddings from PostgreSQL's extension pgvector:
+/// casts, distances such as `<->`, norms, and arithmetic element by element.
+///
+/// At run time, a vector is a plain `real[]`, so the argument types cannot select a function. The functions therefore
+/// have internal names, like `vector_l2`. The binder, the stage of the SQL compiler that still knows the declared
+/// types, translates the user's calls into these names.
 package enum VectorFunctions {
     /// The keys of these functions begin with this prefix.
     package static let prefix: String = "vector_"

@@ -1,6 +1,8 @@
 import Glibc
 
-/// Functions that give another value each time, or take time. Only queries and writes may call them.
+/// Defines SQL's *volatile* functions: `random` and `gen_random_uuid`, which give another value each time, and
+/// `pg_sleep`. Only one-off queries and writes may call them. A materialized view may not, because it must give the
+/// same rows whenever it is computed again.
 ///
 /// Their last argument is the call's position in its statement, so that the planner never merges two calls into one.
 package enum VolatileFunctions {

@@ -1,4 +1,7 @@
-/// The table function behind `hop(…)`, which returns the hopping windows that contain a time. The planner calls it.
+/// Streaming queries often group rows into overlapping time windows, such as ten-minute windows that begin every
+/// minute. Users write `hop(…)` for those, or `cumulate(…)` for windows that share a start and grow step by step. The
+/// planner turns both into the table functions of this file, which return one row for each window that contains a given
+/// time. SQL's `OVER (…)` functions are unrelated.
 enum WindowFunctions {
     static let all: [TableFunction] = [DataType.timestamp, .timestamptz].flatMap {
         [hop($0), hop($0, cumulates: true)]

@@ -1,6 +1,7 @@
-// Concrete overloads of the conversions between integer types. They make the build faster, and change no result.
-// Without them, the compiler copies the standard library's generic conversion into each caller, and then needs 18 ms to
-// simplify it. Every module imports the overloads implicitly.
+// This file exists only to make the build faster. It declares a concrete overload for each conversion between integer
+// types, such as `Int(someUInt8)`, and changes no result. Without the overloads, the compiler copies the standard
+// library's generic conversion into each caller, and then needs 18 ms to simplify it. Every module imports the
+// overloads implicitly.
 
 extension Int {
     @inlinable @inline(__always) package init(_ value: Int) { self = value }

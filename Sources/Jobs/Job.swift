@@ -1,7 +1,13 @@
+// A node (one Dataprism process) has much background work, such as archiving records or deleting expired ones. Each
+// such task is a `Job`, so that all share one implementation of timers, retries and status reports. This file has the
+// protocol and its vocabulary: when to run next (`Wake`, `NodeEvent`), the request to run a job (`JobOrder`), two jobs
+// made of closures, and the status that operators see (`JobLine`).
+
 /// Long or recurring background work of a node, which is done in steps. A ``JobRunner`` calls the steps one after the
 /// other, and each step says when the next one is due. See `docs/decisions/0103-jobs.md`.
 ///
-/// What a job keeps in itself is lost in a crash. So each step finds out from the log what is due, and may be repeated.
+/// A job's own fields are lost in a crash. So each step finds out from the durable log what is due, and must be safe to
+/// repeat.
 package protocol Job: Sendable {
     /// The longest pause after a failed step.
     var pauseMax: Duration { get }
@@ -35,9 +41,10 @@ package struct Wake: Hashable, Sendable {
 
 /// The events that a job can wait for. The event `catalog` also wakes the jobs that wait for any of the others.
 package enum NodeEvent: Sendable, CaseIterable {
-    /// A record of the control log was accepted, a change has taken effect, or a generation has begun or ended.
+    /// The cluster's definitions or membership have changed: a record of the control log (the log of such changes) was
+    /// accepted, a change has taken effect, or a generation (an assignment of work to nodes) has begun or ended.
     case catalog
-    /// Queries see another epoch.
+    /// Queries now see another epoch, that is, the results of another step of the pipeline.
     case epochs
     /// Any process has appended to any topic.
     case log
@@ -48,11 +55,11 @@ package enum NodeEvent: Sendable, CaseIterable {
 /// An error that says whether it can go away by itself. An error of any other type counts as final.
 package protocol JobError: Error {
     var message: String { get }
-    /// Whether it stays until somebody removes its cause.
+    /// Whether the error lasts until somebody removes its cause.
     var isFinal: Bool { get }
 }
 
-/// The order that a job should run. A ``JobRunner`` starts a job for each order that it is given.
+/// A request that a job should run. A ``JobRunner`` starts a job for each order that it is given.
 package struct JobOrder: Sendable {
     package struct ID: Hashable, Sendable {
         package let kind: String

@@ -1,7 +1,9 @@
 internal import Actors
 internal import Synchronization
 
-/// Runs all background jobs of a node, so that no job needs its own timer or its own loop for retries.
+/// Runs all background jobs of a node (one Dataprism process), such as archiving or deleting expired records, so that
+/// no job needs its own timer or its own loop for retries. A ``Job`` works in *steps*, and each step says when the next
+/// is due: after some time, or upon an event such as a change of the catalog of tables and views.
 ///
 /// A caller passes ``run(listing:_:)`` a function that lists the jobs that should exist, and the node announces events
 /// with ``hear(_:)``. Each call of `run` has a ``JobSchedule``, which decides when steps are due. The runner supplies
@@ -24,11 +26,12 @@ package final class JobRunner: Sendable {
     private let pace: Int = SimulationHooks.current?.pace ?? 1
     private var now: Duration { (.now - start) * pace }
 
-    /// `report` is called once for each reason why a job is held up.
+    /// `report` is called when a job is *held up* by an error that is final or has lasted, once for each new message.
     package init(report: @escaping @Sendable (JobLine) -> Void) { self.report = report }
 
-    /// Runs the jobs that `orders` names, and cancels those that it names no more. It is asked at this interval, or
-    /// else whenever the catalog changes. When the task is cancelled, this returns after all steps have ended.
+    /// Runs the jobs that `orders` lists, and cancels those that it no longer lists. `orders` is called every
+    /// `interval`, or without an interval whenever the catalog changes. When the task is cancelled, this returns after
+    /// all steps have ended.
     @concurrent
     package func run(listing interval: Duration? = nil, _ orders: @Sendable () async -> [JobOrder]) async {
         let signal = AsyncSignal()

@@ -1,4 +1,6 @@
-/// Decides when each job takes its next step, and when a failed step is repeated.
+/// The scheduling logic for a node's background jobs, such as archiving. A ``Job`` works in *steps*, and each step asks
+/// for the next one after some time or upon an event. This type decides which steps are due, when a failed step is
+/// repeated, and when a failing job is reported to the operator as *held up*.
 ///
 /// ``JobRunner`` tells it which jobs exist (``follow(_:now:)``) and which events have happened (``hear(_:)``). It takes
 /// the steps that are due from ``begin(now:)``, and hands each back with ``end(_:now:)``.
@@ -23,7 +25,7 @@ package struct JobSchedule: Sendable {
         var wake: Wake
         /// When its last step began or ended.
         var since: Duration
-        /// The number of events before its last step.
+        /// The value of `eventCount` when the job's last step began.
         var heard: Int = 0
         var steps: Int = 0
         var trouble: Trouble?
@@ -61,14 +63,15 @@ package struct JobSchedule: Sendable {
         return running.filter { entries[$0] == nil }
     }
 
-    /// Returns whether a step may be due sooner than ``begin(now:)`` has said.
+    /// Records an event. Returns whether a step may now be due sooner than ``begin(now:)`` has said.
     package mutating func hear(_ event: NodeEvent) -> Bool {
         eventCount += 1
         lastEvents[event] = eventCount
         return event == .catalog ? !exchange(&awaited, with: []).isEmpty : awaited.remove(event) != nil
     }
 
-    /// The steps that are due, and when to ask again unless one ends before.
+    /// Returns the steps that are due, which now count as running, and the time at which to call again if no step ends
+    /// earlier.
     package mutating func begin(now: Duration) -> (steps: [Step], next: Duration) {
         var next: Duration = now + Wake.silenceMax
         var due: [(time: Duration, id: JobOrder.ID)] = []
@@ -94,7 +97,8 @@ package struct JobSchedule: Sendable {
         return (steps, next)
     }
 
-    /// Returns the job if it is held up for a new reason.
+    /// Records the outcome of a step. Returns the job's status if the job is held up for a reason that was not yet
+    /// reported.
     package mutating func end(_ step: Step, now: Duration) -> JobLine? {
         running.remove(step.id)
         // If the guard fails, the job was cancelled during its step, and may have been ordered anew.
@@ -105,7 +109,8 @@ package struct JobSchedule: Sendable {
         entry.steps += 1
         do {
             entry.wake = try step.outcome.get()
-            // Work of several steps may come to the same error again.
+            // A job that goes on at once is in the middle of its work and may meet the same error again, so its record
+            // of failures is kept.
             if entry.wake != .now { entry.trouble = nil }
             return nil
         } catch {

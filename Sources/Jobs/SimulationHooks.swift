@@ -1,5 +1,6 @@
-/// Lets the tests that simulate jobs speed up a node's clock and crash the node at chosen points. Only those tests set
-/// the hooks.
+/// Some tests check that a node's background jobs survive a crash at any point. These hooks let such a test speed up
+/// the clock of ``JobRunner``, and simulate a crash around a write to the control log, in which the cluster records
+/// changes of its definitions. In production, ``current`` is nil.
 package struct SimulationHooks: Sendable {
     @TaskLocal package static var current: SimulationHooks?
 

@@ -1,7 +1,9 @@
 internal import Dataflow
 
-/// Applies Iceberg's equality delete files. Such a file lists values of some columns, and deletes the rows of older
-/// data files that have these values. This type collects the values as hashes, and finds the deleted rows.
+/// The data files of an Iceberg table never change, so other engines may delete rows by adding an *equality delete
+/// file*. It lists values of some columns, such as `id = 7`, and deletes the rows with these values from all older data
+/// files, which are those with a lower *sequence number*. When Dataprism reads such a table, this type collects the
+/// listed values as hashes, and finds the positions of the deleted rows.
 package struct EqualityDeletes {
     /// For each hash of values, the highest sequence number of a delete file that has these values.
     private var sequences: [RowHash: Int] = [:]
@@ -17,9 +19,10 @@ package struct EqualityDeletes {
         values.indices.filter { sequences[values[$0]] ?? .min > sequence }.map { Int64(first + $0) }
     }
 
-    /// Hashes the values' texts, which stay the same when a column is widened.
+    /// Returns a hash of the given fields for each row of a row group. It hashes the values' texts, which stay the same
+    /// when a column's type is widened.
     ///
-    /// - Parameter fields: the place of each in the file, or else the JSON of its value in all rows.
+    /// - Parameter fields: each field's column index in the file, or else the JSON of its value in all rows.
     package static func values(
         of fields: [(place: Int?, value: String)], group: Int, of footer: ParquetFooter, _ chunks: [FileChunk]
     )

@@ -1,8 +1,10 @@
 internal import CXXHash
 package import Dataflow
 
-// Finds rows in a data file of an Iceberg table by hashes of their values. Iceberg's position deletes name a row by its
-// file and position, so a writer that removes a row must first find out where the row is.
+// When a row disappears from a view that Dataprism writes to an Iceberg table, the row must be deleted there too.
+// Iceberg's *position deletes* name a row by its data file and its position in that file, but the writer knows only the
+// row's values. `RowHash` hashes those values, and `FileRows` is an in-memory index from the hashes to the positions in
+// one data file.
 
 /// A hash of some values of a row. With 128 bits, no two rows have the same hash by chance.
 package struct RowHash: Hashable, Sendable {
@@ -26,14 +28,15 @@ package struct RowHash: Hashable, Sendable {
 /// Finds the positions of rows in a data file, by their hashes. It takes at most 32 bytes for each row.
 package final class FileRows {
     private let hashes: [RowHash]
-    /// For each slot its first position, and for each position the next one of its slot. −1 for none.
+    /// A chained hash table. `heads` has the first position of each slot, and `links` has for each position the next
+    /// one in the same slot. −1 ends a chain.
     private var heads: [Int32] = []
     private var links: [Int32] = []
 
     /// Call ``reset(without:)`` next.
     package init(_ hashes: [RowHash]) { self.hashes = hashes }
 
-    /// All rows can be found again, except those at these positions, which are sorted.
+    /// Rebuilds the index with all rows of the file, except those at the sorted positions `deleted`.
     package func reset(without deleted: [Int64]) {
         heads = Array(repeating: -1, count: 1 << (Int.bitWidth - hashes.count.leadingZeroBitCount))
         links = Array(repeating: -1, count: hashes.count)

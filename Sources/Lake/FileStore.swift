@@ -1,7 +1,8 @@
-/// A store for immutable files, in a folder or a bucket. The archive and Iceberg tables are read and written through
-/// it, so their code works with both. Names may have slashes. Calls throw ``LakeError``.
+/// Dataprism keeps immutable files, such as Iceberg tables and its archive of old records, either in a local folder or
+/// in a bucket of an object store. This protocol hides the difference. Names may have slashes, and calls throw
+/// ``LakeError``. The rest of the file fetches several byte ranges of a file with few requests (``FileChunk``).
 package protocol FileStore: Sendable {
-    /// What stands before each name for other programs. It ends with a slash.
+    /// The URL or path that, followed by a file's name, tells other programs where the file is. It ends with a slash.
     var address: String { get }
 
     /// Returns exactly the bytes of `range`, or the whole file if `range` is nil.
@@ -12,7 +13,7 @@ package protocol FileStore: Sendable {
     /// - Parameter isNew: whether it is a `conflict` if the file exists.
     func write(_ bytes: [UInt8], as name: String, isNew: Bool) async throws
 
-    /// The sizes of the files whose names begin so, and have no further slash.
+    /// Returns the size of each file whose name begins with `prefix` and has no further slash.
     func list(_ prefix: String) async throws -> [String: Int]
 
     /// Deletes a file. It is no error if the file does not exist.
@@ -29,7 +30,7 @@ package struct FileChunk: Sendable {
     /// Ranges with a gap of up to this many bytes are joined, because another request to a bucket would cost more.
     private static let gapMax: Int = 32 << 10
 
-    /// Few ranges that cover all of these.
+    /// Merges ranges that overlap or lie close together, so that fewer requests cover them all.
     package static func joined(_ ranges: [Range<Int>]) -> [Range<Int>] {
         var all: [Range<Int>] = []
         for range in ranges.sorted(by: { $0.lowerBound < $1.lowerBound }) {

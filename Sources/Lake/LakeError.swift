@@ -1,4 +1,5 @@
-/// Why a file of the archive or of an Iceberg table cannot be read or written.
+/// The error for a failed read or write of a file in an Iceberg table, or in the archive (the Parquet files with a
+/// table's old records). Its ``Kind`` tells the caller whether another try makes sense.
 package struct LakeError: Error, CustomStringConvertible {
     package enum Kind: Sendable {
         /// Another try may work.

@@ -1,12 +1,14 @@
 package import Dataflow
 
-/// The net effect of a batch of changes, in the form that an Iceberg table needs: the rows to add, and the hashes of
-/// the keys of the rows to remove. A row that is both added and removed in the batch cancels out.
+/// Dataprism writes the changes of a view to an Iceberg table in batches. A change is a row with a *weight*: positive
+/// if the row is added, and negative if it is removed. This type reduces a batch to what the table needs: the rows to
+/// add, and the hashes of the keys of the rows to remove. A row that is both added and removed in the batch cancels
+/// out. ``check(_:fields:)`` refuses values that Iceberg cannot hold.
 package struct NetChange {
     package private(set) var added: [Delta] = []
     package private(set) var removed: [RowHash] = []
 
-    /// Refuses values that come, and that their fields cannot hold.
+    /// Throws if an added row has a value that its Iceberg field cannot hold, such as a numeric NaN.
     package static func check(_ changes: [Delta], fields: [LakeField]) throws {
         for delta in changes {
             for (field, column) in zip(fields, delta.columns) where field.digits != nil || field.elementID != 0 {
@@ -29,7 +31,7 @@ package struct NetChange {
                 columns: zip(fields, delta.columns).map { $0.stored($1, lost: &lost) }, weights: delta.weights,
                 count: delta.count)
         }
-        // A row may go on one worker, and come on another.
+        // One worker thread may remove a row that another adds, so the removals of all batches are collected first.
         var going: [RowHash: (key: RowHash, count: Int64)] = [:]
         for delta in stored where delta.weights != nil {
             let own: Delta = delta.kept { delta.weight(at: $0) < 0 }

@@ -1,7 +1,8 @@
 package import Dataflow
 
-/// Computes the partition of an Iceberg table that a value belongs to. It implements one of Iceberg's partition
-/// transforms, such as `day` or `bucket[16]`, for a column of one type.
+/// An Iceberg table groups its files into partitions by a *transform* of a column, such as the `day` of a timestamp or
+/// `bucket[16]` of an id. When Dataprism writes rows to such a table, it must compute the same partition values as
+/// every other engine. This type implements one transform of Iceberg's specification for a column of one type.
 package struct PartitionTransform: Sendable {
     private enum Kind: String { case identity, void, year, month, day, hour, bucket, truncate }
 

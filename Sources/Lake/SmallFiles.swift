@@ -1,9 +1,11 @@
-/// Decides when small files are merged into one. Data is written again only if its file thereby grows fourfold, or
-/// becomes large.
+/// Frequent writes to an Iceberg table or to the archive leave many small Parquet files, which are slow to read. This
+/// decides when the newest files should be merged into one. So that the same data is not rewritten over and over, files
+/// are merged only if the result is at least four times as large as the largest of them, and only if they are many or
+/// together fill a whole file.
 package enum SmallFiles {
     private static let countMin: Int = 8
 
-    /// How many of the last files to merge. 0 for none.
+    /// Given the sizes of files from oldest to newest, returns how many of the newest to merge. 0 means none.
     package static func due(_ sizes: [Int]) -> Int {
         var (total, largest, best): (Int, Int, Int) = (0, 0, 0)
         for (count, size) in zip(1..., sizes.reversed()) {

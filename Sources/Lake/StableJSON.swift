@@ -1,7 +1,9 @@
 internal import CXXHash
 internal import FoundationEssentials
 
-/// Encodes and decodes JSON so that equal values always have equal bytes.
+/// Encodes JSON with sorted keys, so that equal values always have equal bytes. The archive of old records needs this,
+/// because it stores hashes of encoded values, such as a table's definition, and compares them later to detect a
+/// change. The type also decodes such JSON, and computes those hashes.
 package enum StableJSON {
     package static func encode(_ value: some Encodable) -> [UInt8] {
         let encoder: JSONEncoder = JSONEncoder()

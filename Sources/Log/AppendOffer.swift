@@ -1,9 +1,11 @@
 import Synchronization
 
-/// An append that the log makes only if it can add it to a commit of other records. The record of an epoch is offered
-/// in this way, so that it shares one commit with the records that the epoch covers.
+/// Dataprism processes records in numbered steps, called *epochs*, and appends a record to the log that says how far
+/// each epoch reads. A commit of its own for that record would cost another sync of the disk. So the writer *offers*
+/// the append in advance, and the log adds it to the next commit of users' records, which the epoch then covers. This
+/// class is the handshake between that writer and the log's committing thread.
 ///
-/// A log may ignore an offer. The writer that has made the offer must call ``withdraw()`` to learn what has happened.
+/// A log may ignore an offer. The writer must call ``withdraw()`` to learn whether the append was made.
 package final class AppendOffer: Sendable {
     /// Makes the append. Its argument is what ``EventLog/ends(since:)`` will return after the commit. It runs within
     /// the transaction, so it must be quick. Returning nil ends the offer.

@@ -2,13 +2,16 @@
 // computed. This file has the protocols and the small values that they use. `EmbeddedLog` (SQLite) and `KafkaLog`
 // implement them.
 
-/// The immutable event log. As in Kafka, topics have partitions, and these have records. Writers are fenced and atomic.
+/// The immutable event log. As in Kafka, topics have partitions, and these have records, numbered by offset. Writers
+/// are *fenced*: opening a writer makes all older writers with the same id fail.
 ///
 /// Every backend passes the same conformance suite. It guarantees:
 /// - An append that has returned is durable: synced to disk, or acknowledged by all in-sync replicas.
 /// - The offsets of a partition increase. Some may have no record, so the difference of two offsets is only an estimate
-///   of the number of records. Only an erasure changes records. They are deleted only from the front.
-/// - A writer's append to several partitions is atomic. Readers see all of it or nothing, and no frontier cuts it.
+///   of the number of records. Only an erasure (the removal of data for good) changes records. They are deleted only
+///   from the front.
+/// - A writer's append to several partitions is atomic. Readers see all of it or nothing. No *frontier*, the offsets up
+///   to which one step (*epoch*) of the pipeline reads, covers only a part of it.
 package protocol EventLog: Sendable {
     /// Creates a topic. If it exists with another configuration, the error is ``LogError/Code/topicExists``.
     func createTopic(_ name: String, _ configuration: TopicConfiguration) async throws(LogError)
@@ -27,9 +30,9 @@ package protocol EventLog: Sendable {
     /// Returns a new writer. All older writers of `id` fail from now on with ``LogError/Code/fenced``.
     func openWriter(_ id: String) async throws(LogError) -> any LogWriter
 
-    /// Opens a writer for topics such as the control log, whose readers decide which records count. This writer does
-    /// not fence others. If its process is stopped during an append, readers are not held up. Each append goes to one
-    /// partition, and its records are not atomic.
+    /// Opens a writer that does not fence others, for topics whose readers decide which records count, such as the
+    /// control log with the changes of the cluster's definitions. If its process is stopped during an append, readers
+    /// are not held up. Each append goes to one partition, and its records are not atomic.
     func openAppender(_ id: String) async throws(LogError) -> any LogWriter
 
     /// Ends the open appends of writers that are gone, because they would hold up readers. This covers all writers
@@ -62,9 +65,11 @@ package protocol EventLog: Sendable {
     /// come from a server that is behind.
     func confirmEnd(of partition: TopicPartition) async throws(LogError)
 
-    /// The largest offsets up to `wanted` that cut no append. If they are not beyond `previous`, the smallest ones that
-    /// are. `ends` come from ``bounds(_:)``. Neither they nor `previous` may cut an append. `limited` are the
-    /// partitions in which `wanted` is below the end.
+    /// Chooses where an epoch ends. Returns the largest offsets up to `wanted` that split no atomic append. If those
+    /// make no progress beyond `previous`, it returns the smallest such offsets that do.
+    ///
+    /// `ends` come from ``bounds(_:)``. Neither they nor `previous` may split an append. `limited` are the partitions
+    /// in which `wanted` is below the end.
     func cut(
         _ wanted: [TopicPartition: Int64], after previous: [TopicPartition: Int64], ends: [TopicPartition: Int64],
         limited: Set<TopicPartition>
@@ -178,9 +183,10 @@ package struct PartitionAppend: Sendable {
     package private(set) var packed: PackedRecords?
     /// What the writer has already parsed of the records. It is not stored, and only ``RecentBatches`` passes it on.
     package var parsed: (any ParsedForm)?
-    /// Set by a writer whose readers rely on the order of its records across topics. It must grow with each append, and counts
-    /// microseconds since 1970. A log in Kafka then gives the records this append time, keeps their places, and shows
-    /// them only together with the writer's earlier such appends. The embedded log keeps that order by itself.
+    /// Set by a writer whose readers rely on the order of its records across topics. It must grow with each append, and
+    /// counts microseconds since 1970. A log in Kafka then gives the records this append time, keeps their positions in
+    /// their request, and shows them only together with the writer's earlier such appends. The embedded log keeps that
+    /// order by itself.
     package var orderedAt: Int64?
 
     /// How many records it has.

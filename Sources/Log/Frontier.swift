@@ -1,9 +1,11 @@
 import Binary
 
-/// A position in the whole log: one offset for each partition. It identifies a version of the whole input.
+/// Says how far the log of records has been read: a *frontier* has one offset for each partition of each topic. Each
+/// step of the pipeline reads up to a frontier, so the frontier identifies exactly which input a result reflects. This
+/// file compares and merges frontiers, and converts them to and from text.
 ///
-/// Each offset is that of the next record, so a frontier covers the record at *o* if its offset is above *o*. Missing
-/// partitions are at 0. Virtual topics have partitions, too.
+/// Each offset is that of the next record, so a frontier *covers* the record at *o* if its offset is above *o*. Missing
+/// partitions are at 0. Tables that are read in place from another system (*virtual* topics) have partitions here, too.
 ///
 /// Copies of a frontier share their unchanged storage. So the cost of a change, and of a comparison with an earlier
 /// copy, depends only on the offsets that have moved.

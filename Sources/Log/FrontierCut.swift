@@ -1,9 +1,11 @@
-/// Chooses where an epoch may end. An epoch's frontier has one offset for each partition, and must not split an atomic
-/// append. This default implementation is for logs whose append times never decrease.
+/// Dataprism processes the log in steps, called *epochs*. With a large backlog, an epoch reads only up to a limit
+/// (`wanted`) in some partitions (`limited`). But an append to several partitions is atomic, so an epoch must take all
+/// of it or nothing. This file chooses the end offsets, the *cut*, accordingly. It is the default implementation, for
+/// logs whose append times never decrease.
 ///
 /// All records of an atomic append share one append time. So for any *t*, "all records with an append time below *t*"
-/// is a cut that no append crosses. This takes the largest *t* that keeps every limited partition within its limit. If
-/// one append exceeds the limits, that makes no progress. Then the cut comes right after that append.
+/// is a cut that splits no append. The code takes the largest *t* that keeps every limited partition within its limit.
+/// If a single append exceeds the limits, that cut would make no progress, so the cut comes right after that append.
 extension EventLog {
     package func cut(
         _ wanted: [TopicPartition: Int64], after previous: [TopicPartition: Int64], ends: [TopicPartition: Int64],

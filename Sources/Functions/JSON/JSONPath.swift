@@ -1,4 +1,6 @@
-/// A parsed SQL/JSON path in lax mode.
+/// SQL functions such as `jsonb_path_query` select parts of a JSON value with a path like `$.items[*] ? (@.price >
+/// 10)`. This type is the syntax tree of such an SQL/JSON path. ``JSONPathParser``, further down, builds the tree from
+/// the path's text, and ``JSONPathEvaluator`` runs it. Only *lax* mode exists, in which a missing member is no error.
 ///
 /// It supports member and element accessors, ranges, `last`, variables, the methods `size()`, `type()` and `double()`,
 /// and filters with comparisons, `&&`, `||`, `!`, `exists`, `like_regex`, `starts with` and `is unknown`. Anything else
@@ -88,7 +90,7 @@ struct JSONPathParser {
     private var token = Token.end
     private var depth = 0
     private var stepCount = 0
-    /// More than 0 within a filter, where `@` is the item.
+    /// How many filters enclose the present token. `@`, the item being filtered, is allowed only within a filter.
     private var filterDepth = 0
 
     /// How deep brackets and filters may nest.

@@ -1,7 +1,10 @@
 import Glibc
 
-/// Evaluates an SQL/JSON path on one `jsonb` value in lax mode: a member accessor looks into the elements of an array,
-/// a value that is not an array counts as an array of one element, and a missing member is no error.
+/// Runs a parsed SQL/JSON path, such as `$.items[*] ? (@.price > 10)`, on one `jsonb` value, and returns the *items*
+/// (the JSON values) that the path selects. SQL functions such as `jsonb_path_query` call it for each row.
+///
+/// It works in SQL's *lax* mode: a member accessor looks into the elements of an array, a value that is not an array
+/// counts as an array of one element, and a missing member is no error.
 struct JSONPathEvaluator {
     let root: JSONB
     let variables: JSONB?
@@ -276,7 +279,7 @@ struct JSONPathEvaluator {
         return isUnknown ? nil : false
     }
 
-    /// nil if the path fails on the data.
+    /// Returns the items that the path finds, or nil if the path fails on the data.
     private mutating func results(
         _ path: JSONPath.Expression, _ current: JSONB, isFirstOnly: Bool = false
     ) throws(RowFailure) -> [JSONB]? {

@@ -34,7 +34,7 @@ enum JSONPathFunctions {
     /// The last two arguments are the variables and whether errors give NULL.
     static let signatures: [[DataType]] = [[.jsonb, .text, .jsonb, .boolean]]
 
-    /// Keeps the path that was read last.
+    /// Keeps the path that was parsed last, so that rows with the same path do not parse it again.
     struct PathCache {
         private var text: [UInt8] = []
         private var path: JSONPath?

@@ -1,5 +1,6 @@
-/// Splits an SQL/JSON path into tokens as PostgreSQL's scanner does: names and strings with their escapes, numbers,
-/// signs and comments.
+/// The tokenizer for SQL/JSON paths such as `$.items[0]."unit price"`, which users pass to functions like
+/// `jsonb_path_query`. ``JSONPathParser`` calls ``next()`` for each token. The rules are those of PostgreSQL's scanner,
+/// for names and strings with their escapes, numbers, symbols and comments.
 struct JSONPathLexer {
     enum Token: Equatable {
         case symbol(String)

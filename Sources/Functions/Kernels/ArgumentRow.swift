@@ -1,4 +1,6 @@
-/// Gives a function that works row by row access to one row's arguments, straight from the buffers of their columns.
+/// SQL functions get their arguments as columns, each with the values of a whole batch of rows. Many functions are
+/// easier to write for one row at a time. This type is a cursor for such functions: `row.text(0)` is the first argument
+/// in the current row, read straight from the column's buffer.
 ///
 /// It is created once for a batch (``with(_:_:)``), so reading a value is just a load, without reference counting.
 /// Values of NULL rows are undefined but can be read.
@@ -14,7 +16,7 @@ struct ArgumentRow {
     /// The row in its batch.
     private(set) var index = 0
 
-    /// Calls `body` with the arguments, starting at row 0. They are valid only within it.
+    /// Calls `body` with a cursor at row 0 of the columns. The cursor and its bytes are valid only within `body`.
     @inline(__always)
     static func with<Result>(_ columns: [Column], _ body: (inout ArgumentRow) -> Result) -> Result {
         withExtendedLifetime(columns) {

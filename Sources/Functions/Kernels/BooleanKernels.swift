@@ -1,5 +1,8 @@
-/// SQL's AND, OR, NOT and IS NULL for whole columns. To handle 64 rows at a time, a boolean column's bytes are packed
-/// into the bits of a word, like a validity bitmap.
+/// Computes SQL's AND, OR, NOT and IS NULL for whole columns, with SQL's three-valued logic, when an expression is
+/// evaluated for a batch of rows.
+///
+/// A boolean column has one byte for each row, and a *validity* bitmap whose bit is 0 where the row is NULL. To handle
+/// 64 rows at a time, the bytes are packed into the bits of a word, which can be combined with a word of that bitmap.
 package enum BooleanKernels {
     /// Word `index` of a bitmap. nil means that all rows are valid. Bits after the count are undefined.
     @inline(__always)
@@ -29,7 +32,8 @@ package enum BooleanKernels {
         return bits
     }
 
-    /// A boolean column from words with values and validity.
+    /// Builds a boolean column. `body` gets the index of each group of 64 rows, and returns their values and validity
+    /// as bits.
     @inline(__always)
     package static func make(_ count: Int, isNullable: Bool = false, _ body: (Int) -> (value: UInt64, valid: UInt64))
         -> Column
@@ -102,7 +106,7 @@ package enum BooleanKernels {
         }
     }
 
-    /// Where a column is NULL.
+    /// Returns a boolean column that is true in the rows where `column` is NULL.
     package static func isNull(_ column: Column, _ count: Int) -> Column {
         guard let validity = column.validity else { return make(count) { _ in (0, ~0) } }
         return make(count) { (~word(validity, $0), ~0) }

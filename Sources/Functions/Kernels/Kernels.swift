@@ -1,12 +1,15 @@
-/// Turns a function for one row into a *kernel*: a loop that computes an SQL function for a whole batch, over raw
-/// buffers.
+/// Dataprism evaluates SQL on batches of rows, column by column, but a function such as `abs` is easiest to write for a
+/// single value. These helpers wrap such a closure in a *kernel*: a loop that computes the function for a whole batch,
+/// over raw buffers. A row is *valid* if none of its arguments is NULL; the other rows hold undefined bits.
 ///
-/// There are three families. ``unary(_:_:_:_:_:)`` and ``binary(_:_:_:_:_:_:)`` cannot fail. The *flagged* ones compute
-/// every row, whatever its bits, and collect a flag whose sign bit marks a failure. Only if it is set are the rows
-/// examined again. So the loop has no branches and becomes SIMD code. The *row* ones call the function only for valid
-/// rows. They are for functions that are expensive or must not see undefined values.
+/// There are three families of helpers:
+/// - ``unary(_:_:_:_:_:)`` and ``binary(_:_:_:_:_:_:)`` are for functions that cannot fail.
+/// - The `flagged…` helpers compute every row, valid or not, and OR together a flag whose sign bit means failure. Only
+///   if that bit is set are the rows examined again. So the loop has no branches and becomes SIMD code.
+/// - The `row…` helpers call the closure only for valid rows. They are for functions that are expensive or must not see
+///   undefined values.
 ///
-/// They are inlined where a table of functions uses them, so that the row's function becomes a part of the loop.
+/// The helpers are inlined where a table of functions uses them, so that the closure becomes a part of the loop.
 /// Otherwise, a call for each row would make them about ten times slower (see `FunctionSpeedTests`).
 package enum Kernels {
     package typealias Failure = RowFailure
@@ -129,8 +132,8 @@ package enum Kernels {
         }
     }
 
-    /// Fills a column with a fixed size. `row` gives the values of valid rows, and failures are reported. All other
-    /// rows stay zero.
+    /// Builds a column of a fixed-size type by calling `row` for each valid row. Failures are appended to `errors`.
+    /// Failed and NULL rows hold zero.
     @inline(__always)
     package static func rows<R: FixedWidthValue>(
         _ result: DataType, _ count: Int, _ validity: Validity?, _ errors: inout [RowError],

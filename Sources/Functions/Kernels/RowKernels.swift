@@ -1,9 +1,11 @@
-/// Creates kernels (loops that compute an SQL function for a whole batch) for functions whose work per row costs much
-/// more than a call: text, patterns, templates, JSON and arrays.
-///
-/// `row` is called only for valid rows if the function is strict. It returns the value, or nil for NULL, or fails. The
-/// batch's `state` keeps what helps with the next rows, such as a compiled pattern. Cheap arithmetic belongs in
+/// Dataprism evaluates SQL on batches of rows. These helpers take a closure `row` that computes a function for one row,
+/// and return a ``ScalarFunction`` whose *kernel* (its loop over a batch) calls that closure. They suit functions whose
+/// work per row costs much more than a call: text, patterns, templates, JSON and arrays. Cheap arithmetic belongs in
 /// ``Kernels``, whose loops have no calls.
+///
+/// `row` returns the value, or nil for NULL, or throws to fail that one row. If the function is *strict* (NULL in, NULL
+/// out), `row` is not called for rows with a NULL argument. `state` is made once for each batch, and keeps what helps
+/// with the next rows, such as a compiled pattern.
 enum RowKernels {
     /// A function with a result of a fixed size.
     static func value<R: FixedWidthValue, State>(

@@ -1,7 +1,9 @@
 import Glibc
 
-// Builds the kernels of text functions, which are the loops that compute such a function for a whole batch.
-// `TextKernels` has the loops, and `TextWriter` collects their results.
+// Dataprism evaluates SQL on batches of rows, but a text function such as `upper` is easiest to write for one value.
+// `TextKernels` wraps such a closure in a *kernel*, the loop that computes the function for a whole batch. The closure
+// appends its result to a `TextWriter`, which builds the output column: one buffer with the bytes of all rows, and the
+// offset at which each row ends.
 
 /// Collects the rows of a text column. Each byte is written once, directly into the column.
 struct TextWriter {
@@ -232,8 +234,8 @@ enum TextKernels {
         }
     }
 
-    /// Creates a text column row by row. `row` writes the valid rows, and failures are reported. All other rows are
-    /// empty.
+    /// Builds a text column by calling `row` for each row that `validity` does not mark as NULL. Failures are appended
+    /// to `errors`. Failed and NULL rows are empty.
     @inline(__always)
     static func rows(
         _ count: Int, _ validity: Validity?, _ expected: Int, type: DataType = .text, _ errors: inout [RowError],

@@ -1,6 +1,8 @@
 internal import CUTF8Proc
 
-/// `normalize` and `IS NORMALIZED`: Unicode's normal forms (UAX 15).
+/// Unicode can spell the same text in several ways: `é` is one code point, or `e` and a combining accent. SQL's
+/// `normalize` converts a text to one of the normal forms of UAX 15, and `IS NORMALIZED` tests for such a form. This
+/// file implements both with the library utf8proc.
 enum NormalizationFunctions {
     static let all: [ScalarFunction] = [[DataType.text], [.text, .text]].flatMap { types in
         [
@@ -34,7 +36,7 @@ enum NormalizationFunctions {
         var points = decomposed(text, utf8proc_option_t(options))
         order(&points)
         let count = points.count
-        // The UTF-8 takes the place of the code points, with a 0 behind it.
+        // The library overwrites the code points with their UTF-8, and needs room for a terminating 0.
         points.append(0)
         points.withUnsafeMutableBufferPointer { points in
             let length = utf8proc_reencode(points.baseAddress, count, utf8proc_option_t(options))
@@ -46,7 +48,7 @@ enum NormalizationFunctions {
     private static func decomposed(_ text: TextKernels.Bytes, _ options: utf8proc_option_t) -> [Int32] {
         var points: [Int32] = []
         points.reserveCapacity(text.count)
-        // No character becomes more than 18.
+        // No character decomposes into more than 18 code points.
         withUnsafeTemporaryAllocation(of: Int32.self, capacity: 32) { part in
             for scalar in String(decoding: text, as: UTF8.self).unicodeScalars {
                 var boundary: Int32 = 0

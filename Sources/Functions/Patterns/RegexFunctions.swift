@@ -1,5 +1,6 @@
-/// The SQL functions of regular expressions: `~` and its variants, SIMILAR TO, and the regexp_… functions that return a
-/// text, a number or a boolean.
+/// The SQL functions of regular expressions: `~` and its variants, SIMILAR TO, `substring` with a pattern, and the
+/// regexp_… functions that return a text, a number or a boolean. They handle arguments as PostgreSQL does, and leave
+/// the matching to ``Regex``. ``SimilarPattern``, further down, rewrites a SIMILAR TO pattern as a regular expression.
 enum RegexFunctions {
     typealias Bytes = TextKernels.Bytes
 
@@ -12,7 +13,7 @@ enum RegexFunctions {
     // MARK: conditions
 
     private static let operators: [ScalarFunction] =
-        // Blanks at the end of a character value count.
+        // Trailing blanks of a `character(n)` value take part in the match, so that type has overloads of its own.
         [DataType.text, .character].flatMap { type in
             [
                 match("~", type, "Whether the text has a match of the regular expression."),
@@ -186,7 +187,7 @@ enum RegexFunctions {
             }
         }
 
-    /// Replaces the match of this number, or all matches (0).
+    /// Replaces the `number`th match, or all matches if `number` is 0.
     private static func replace(
         _ row: ArgumentRow, _ regex: Regex, from: Int, number: Int, _ out: inout TextWriter
     ) throws(RowFailure) {

@@ -1,11 +1,14 @@
 internal import CRE2
 
-/// Finds what the capture groups of a regular expression match by PostgreSQL's rules, once the whole match is known.
-/// RE2's own groups can differ from PostgreSQL's if the pattern has alternatives or repeated groups.
+/// Dataprism runs regular expressions with the RE2 library, but must give PostgreSQL's results. If a pattern has
+/// alternatives or repeated groups, the two can agree on the whole match and still assign different text to its capture
+/// groups. For such patterns, ``Regex`` lets RE2 find the whole match, and this type then finds the groups by
+/// PostgreSQL's rules.
 ///
-/// In a sequence each part, from left to right, takes as much as the rest allows. Of alternatives the first that fits
-/// counts; of a repeated group, its last repetition. RE2 says how far a part can reach. Neighbouring parts without
-/// groups are joined into one.
+/// It parses the pattern into a tree of *parts*, and divides the match among them. In a sequence, each part, from left
+/// to right, takes as much text as the later parts allow. Among alternatives, the first that fits is chosen. A repeated
+/// group captures its last repetition. RE2 is asked how far each part can reach. Neighbouring parts without groups are
+/// joined into one.
 struct RegexGroups {
     typealias Spans = [Range<Int>?]
 
@@ -54,8 +57,8 @@ struct RegexGroups {
         self.groupCount = groupCount
     }
 
-    /// The spans of the whole match and of the groups in it. nil if the parts do not match what the whole does: one of
-    /// them is too complex for RE2 alone.
+    /// Returns the spans of the whole match and of its groups. Returns nil if the parts cannot reproduce the whole
+    /// match, which happens when a part is too complex for RE2 to compile on its own.
     func spans(of whole: Range<Int>, in text: TextKernels.Bytes) -> Spans? {
         var spans = Spans(repeating: nil, count: groupCount + 1)
         var search = Search()
@@ -71,7 +74,7 @@ struct RegexGroups {
     }
 
     /// The end of the part's longest match that begins at `start` and ends at `limit` at the latest. Always nil once
-    /// the work is over (``LongWork``).
+    /// the query has been cancelled (``LongWork``).
     private func reach(
         _ part: Int, _ start: Int, _ limit: Int, _ text: TextKernels.Bytes, _ search: inout Search
     ) -> Int? {

@@ -1,4 +1,6 @@
-/// Translates PostgreSQL's "advanced" regular expressions (its manual, 9.7.3) into RE2's syntax.
+/// Users write regular expressions in PostgreSQL's "advanced" dialect (its manual, 9.7.3), but Dataprism runs them with
+/// the RE2 library, which matches in linear time. This type translates a pattern into RE2's syntax before ``Regex``
+/// compiles it.
 ///
 /// Escapes, classes, quantifiers and embedded options are all rewritten, so a pattern means the same wherever both
 /// languages can express it. What RE2 cannot do, or not in linear time, is refused by name: back-references, look-ahead

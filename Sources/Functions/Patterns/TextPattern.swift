@@ -1,10 +1,12 @@
 import Glibc
 
-/// A LIKE pattern: `%` stands for any characters, `_` for one, and `\` makes the next character literal.
+/// Matches texts against the pattern of SQL's LIKE and ILIKE, in which `%` stands for any characters, `_` for one, and
+/// `\` makes the next character literal. The operator calls ``use(_:foldsCase:)`` and then ``matches(_:)`` for each
+/// row.
 ///
-/// A pattern that is only literal chunks between `%` is searched for chunk by chunk. In other patterns, after a
-/// mismatch only the last `%` takes one more character, since earlier ones need not be tried again. So the time is at
-/// most text × pattern.
+/// A pattern like `a%b%c`, which has only literal chunks between `%`, is matched by searching for one chunk after
+/// another. Other patterns backtrack: after a mismatch, the last `%` takes one more character. Earlier `%` need not be
+/// tried again, so the time is at most the length of the text times that of the pattern.
 struct TextPattern {
     private typealias Bytes = TextKernels.Bytes
 
@@ -58,7 +60,7 @@ struct TextPattern {
         return chunks
     }
 
-    /// nil if the match reaches an escape character at the end of the pattern.
+    /// Whether the text matches. Returns nil if the match reaches an escape character at the end of the pattern.
     mutating func matches(_ given: TextKernels.Bytes) -> Bool? {
         let text: Bytes = folded(given)
         if ends.isEmpty { return symbols.withUnsafeBufferPointer { matches(text, $0) } }

@@ -72,7 +72,7 @@ enum RangeFunctions {
         condition(name, [.range], documentation) { row, bound in test(row.range(0, of: bound)) }
     }
 
-    /// A function to a range of the same type.
+    /// Makes a function that combines two ranges into a range of the same type.
     private static func combination(
         _ name: String, _ documentation: String,
         _ combine: @escaping @Sendable (RangeBytes, RangeBytes, inout RangeBytes.Writer) throws(RowFailure) -> Void

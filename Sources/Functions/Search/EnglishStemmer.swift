@@ -1,5 +1,6 @@
-/// Reduces English words to their stems for full-text search, with Porter's second algorithm in the form that
-/// PostgreSQL 15 has. Views depend on its results, so they must never change.
+/// Reduces English words to their stems, so that a full-text search for "run" also finds "running". ``SearchLanguage``
+/// calls it for each word. It implements Porter's second algorithm in the form that PostgreSQL 15 has. The stored rows
+/// of users' views depend on the stems, so the results must never change.
 struct EnglishStemmer {
     private var word: [Unicode.Scalar]
     /// Where the algorithm's regions R1 and R2 begin.

@@ -1,5 +1,9 @@
-/// The SQL functions of full-text search. Plans represent a `tsvector` and a `tsquery` as texts, so these functions are
-/// not found by name: the binder, which knows the SQL types, chooses among them.
+/// Implements PostgreSQL's full-text search functions, as in `to_tsvector(body) @@ to_tsquery('cat & dog')`. They build
+/// and combine documents (`tsvector`) and queries (`tsquery`), and match and rank documents.
+///
+/// At run time, both types are plain texts, so the argument types cannot select a function. The functions therefore
+/// have internal names, like `search_match`. The binder, the stage of the SQL compiler that still knows the declared
+/// types, translates the user's calls into these names.
 package enum SearchFunctions {
     /// The keys of these functions begin with this prefix.
     package static let prefix: String = "search_"

@@ -1,4 +1,6 @@
-/// A configuration of full-text search. It turns ordinary text into documents (`tsvector`) and queries (`tsquery`).
+/// Before full-text search can compare a text with a query, both must be reduced to the same normalized words. This
+/// type is the *text search configuration* that does so, the `'english'` in `to_tsvector('english', body)`. It turns
+/// ordinary text into documents (`tsvector`), and words, phrases or the input of a search box into queries (`tsquery`).
 /// `english` stems words and drops stop words, and `simple` keeps all words.
 package enum SearchLanguage: String, Sendable {
     case english, simple
@@ -24,7 +26,8 @@ package enum SearchLanguage: String, Sendable {
         SearchVector(words(text).map { ($0.word, [SearchVector.Position($0.position)]) })
     }
 
-    /// All words of a term's text, each with its marks.
+    /// Turns a term's text into query steps: its words, joined by AND or as a phrase. Each word inherits the term's
+    /// weights and prefix flag.
     func steps(_ term: SearchQuery.Term, isPhrase: Bool) -> [SearchQuery.Step] {
         var (steps, own, last): ([SearchQuery.Step], SearchQuery.Term, Int?) = ([], term, nil)
         for (word, position) in words(String(decoding: term.word, as: UTF8.self)) {

@@ -1,8 +1,11 @@
 internal import Glibc
 
-/// Matching and ranking for full-text search: whether a document matches a query (`@@`), and how well (`ts_rank`).
+/// Decides for full-text search whether a document matches a query (`@@`), and computes how well (`ts_rank`), with
+/// PostgreSQL's results. The document is a ``SearchVector``: a list of words, each with the positions at which it
+/// occurs in the text and a weight for each position. The query is a tree of words joined by AND, OR, NOT and "followed
+/// by".
 extension SearchVector {
-    /// What a part of a query finds.
+    /// Where in the document one subexpression of the query matches.
     private struct Finding {
         /// Whether the part matches when it is not inside a phrase.
         var holds: Bool
@@ -81,7 +84,8 @@ extension SearchVector {
         return scaling & 32 == 0 ? rank : rank / (rank + 1)
     }
 
-    /// The nth occurrence of a word counts 1/n², but the heaviest counts in full. The sum of these is π²/6.
+    /// Ranks by how often the terms occur. A word's nth occurrence counts 1/n² of its weight, but the heaviest counts
+    /// in full. The total is divided by π²/6, the sum of all 1/n².
     private static func frequency(_ found: [[[Position]]], _ weights: [Float]) -> Float {
         var rank: Float = 0
         for positions in found.joined() {
@@ -94,7 +98,8 @@ extension SearchVector {
         return rank / Float(found.count)
     }
 
-    /// Each pair of occurrences of two terms is a chance that falls with their distance.
+    /// Ranks by how close the terms are to each other. Each pair of occurrences of two terms gives a probability that
+    /// falls with their distance, and the rank combines these as independent chances.
     private static func closeness(_ found: [[[Position]]], _ weights: [Float]) -> Float {
         var (rank, earlier): (Float?, [[Position]]) = (nil, [])
         for words in found {

@@ -1,5 +1,6 @@
-/// The tokenizer of full-text search. It splits a text into words, numbers, addresses and paths, in lower case. Views
-/// depend on its results, so they must never change.
+/// The tokenizer of full-text search. It splits a text into the tokens that can be searched for, in lower case: words,
+/// numbers, mail addresses, URLs and file paths. HTML tags are skipped. ``SearchLanguage`` then stems the words. The
+/// stored rows of users' views depend on the tokens, so the results must never change.
 struct SearchTokens {
     /// Only words are stemmed. Each token takes one position.
     private(set) var all: [(text: String, isWord: Bool)] = []
@@ -109,7 +110,8 @@ struct SearchTokens {
         return add(start..<last)
     }
 
-    /// Words with hyphens between them count as a whole, and then one by one. Anything else is skipped.
+    /// Scans a word. A hyphenated word gives one token for the whole, and then one for each part. A character that
+    /// begins no word is skipped.
     private mutating func words(at start: Int) -> Int {
         guard isInWord(start) else { return start + 1 }
         var last: Int = end(from: start, while: isInWord)

@@ -1,5 +1,6 @@
-/// to_char for numbers: puts the digits of a number into a template, position by position as PostgreSQL's formatting.c
-/// does, so that even its quirks are the same.
+/// Implements SQL's `to_char` for numbers: `to_char(1234.5, '9,999.00')` gives ` 1,234.50`. The caller has already
+/// parsed the template and rounded the number to decimal digits. This type puts the digits, the sign and the padding
+/// into the template, position by position as PostgreSQL's formatting.c does, so that even the quirks are the same.
 struct NumberFormatter {
     private var template: NumberTemplate
     /// Digits and a point, without a sign.
@@ -7,7 +8,7 @@ struct NumberFormatter {
     private let isNegative: Bool
     private var blanksBefore: Int
     private var out: [UInt8] = []
-    /// The place in `number`.
+    /// The index of the next byte of `number`.
     private var place = 0
     /// The last fraction digit that is not zero; nil if no zeros are to be left out.
     private var lastRelevant: Int?

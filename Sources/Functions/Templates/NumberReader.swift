@@ -1,5 +1,6 @@
-/// to_number: uses a template to pick the digits, the point and the sign out of a text, as PostgreSQL's formatting.c
-/// does.
+/// Implements SQL's `to_number`, which reads a formatted number by a template: `to_number('1,234.5-', '9,999.9S')` is
+/// −1234.5. This type picks the digits, the point and the sign out of the text, as PostgreSQL's formatting.c does. The
+/// caller converts them to a `numeric`.
 struct NumberReader {
     private let template: NumberTemplate
     private let text: [UInt8]

@@ -1,10 +1,12 @@
-/// A parsed template of to_char and to_number for numbers, such as `999D99S`, with the digit counts and flags that its
-/// patterns imply (PostgreSQL's NUMDesc).
+/// SQL's `to_char` and `to_number` write and read numbers by a template such as `999D99S`, where `9` is a digit, `D`
+/// the decimal point and `S` the sign. This type checks that a template's patterns may be combined, and holds the digit
+/// counts and flags that they imply (PostgreSQL's NUMDesc). ``NumberFormatter`` and ``NumberReader`` work from it.
 struct NumberTemplate {
     enum SignPosition { case none, before, after }
 
     var nodes: [TemplateNode]
-    /// Digits before the point, after the point, and behind V.
+    /// The number of digits before the point, after the point, and after the pattern `V`, which multiplies by a power
+    /// of ten.
     var integerDigits = 0
     var fractionDigits = 0
     var shiftDigits = 0

@@ -1,5 +1,8 @@
-/// The fields that to_char shows of a time or an interval, and that to_timestamp collects. They are PostgreSQL's `tm`
-/// and use its integer calendar, which also works for months and days out of range.
+/// A timestamp or an interval, broken down into year, month, day, hour and so on, like PostgreSQL's `tm`. SQL's
+/// `to_char` prints these fields by a template such as `YYYY-MM-DD`, and `to_timestamp` fills them from a text.
+///
+/// The type also derives Julian days, weekdays and ISO weeks. It uses PostgreSQL's integer formulas, which also work
+/// for months and days out of range.
 struct TemplateFields {
     /// 0 is 1 BC; for an interval, whole years.
     var year = 0

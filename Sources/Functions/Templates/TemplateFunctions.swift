@@ -1,7 +1,9 @@
 import Glibc
 
-/// The SQL functions that format and parse by a template: to_char for numbers, intervals and timestamps, and to_number,
-/// to_date and to_timestamp.
+/// Defines the SQL functions that format and parse values by a template, as in `to_char(ts, 'YYYY-MM-DD')`: to_char for
+/// numbers, intervals and timestamps, and to_number, to_date and to_timestamp (also from Unix seconds). This file
+/// converts between SQL values and digits or calendar fields. ``NumberFormatter``, ``NumberReader``, ``TimeFormatter``
+/// and ``TimeReader`` apply the templates.
 enum TemplateFunctions {
     static let all: [ScalarFunction] = [
         timestamp(.timestamp, "The time by a template of YYYY, MM, DD, HH24, MI, SS, MS, US, Mon, Day and so on.") {

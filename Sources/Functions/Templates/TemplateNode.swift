@@ -1,4 +1,8 @@
-/// One chunk of a template for to_char, to_timestamp or to_number: a pattern, or literal text.
+/// SQL's `to_char`, `to_timestamp` and `to_number` take a template such as `YYYY-MM-DD`. ``parse(_:_:)`` splits a
+/// template into *nodes*, each of which is a pattern (`YYYY`) or one literal character (`-`).
+///
+/// The file also has two caches for the rows of a batch: ``TemplateCache`` keeps the parsed template, and
+/// ``TimeTextCache`` the last formatted timestamp.
 struct TemplateNode {
     enum Kind { case pattern, character, separator, space }
 

@@ -1,4 +1,6 @@
-/// to_timestamp and to_date: reads a text by a template, as leniently as PostgreSQL's formatting.c.
+/// Implements the parsing for SQL's `to_timestamp` and `to_date`, as in `to_date('05 Dec 2000', 'DD Mon YYYY')`. It
+/// walks the template and the text together, as leniently as PostgreSQL's formatting.c, and collects the fields that it
+/// finds. It then combines them into a date, a time of day and a zone offset, and checks their ranges.
 struct TimeReader {
     /// The fields as they were read. As in PostgreSQL, 0 means "not given".
     private struct Found {

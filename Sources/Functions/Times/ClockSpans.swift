@@ -1,10 +1,11 @@
-/// A comparison of a row's time with a value computed from the clock, such as `ts > now() - interval '1 month'`. It
-/// finds the spans of clock time in which the comparison is true, so that a view knows when the row enters and leaves
-/// its result.
+/// A view with a condition such as `ts > now() - interval '1 month'` changes as time passes, even if no data arrives.
+/// So the view must know in advance when each row enters and leaves its result. This type describes such a comparison
+/// of a row's time with the clock, and computes the *spans* of clock time in which the comparison is true. Query plans
+/// store the condition as ``text``, and call the table functions at the end of this file for each row.
 ///
-/// The value is a sequence of steps applied to the clock. So the clock times at which it lies in a span are found
-/// backwards, from the last step to the first. There may be several such spans, since adding months is not monotone: 30
-/// and 31 January plus a month are both 28 February.
+/// The clock's side of the comparison is a sequence of *steps* applied to `now()`, such as adding an interval or
+/// rounding down. The spans are found by inverting the steps, from the last to the first. A row may have several spans,
+/// since adding months is not monotone: 30 and 31 January plus a month are both 28 February.
 package struct ClockCondition: Hashable, Sendable {
     package enum Step: Hashable, Sendable {
         case add(Interval)
@@ -103,7 +104,7 @@ package struct ClockCondition: Hashable, Sendable {
         return result
     }
 
-    /// The times for which a step gives `time` or more, ascending.
+    /// Returns the spans of inputs for which the step's result is `time` or later, in ascending order.
     private static func reached(_ time: Int64, by step: Step) -> [Span] {
         if time == .min { return [(.min, .max)] }
         if time == .max { return [] }
@@ -138,8 +139,9 @@ package struct ClockCondition: Hashable, Sendable {
         let fields = Calendar.fields(time)
         let month = fields.year * 12 + fields.month - 1
         let (length, ownLength) = (days(inMonth: month), days(inMonth: month - count))
-        // In the month before: the first day whose sum is on or after the time's day, and how many days have exactly
-        // that sum.
+        // Look at the month that lies `count` months earlier. `first` is its first day that the addition moves to the
+        // day of `time` or later. `equals` counts its days that land on exactly that day, which can be several at a
+        // month's end.
         guard fields.day <= ownLength else { return [(midnight(ofMonth: month - count + 1, day: 1), .max)] }
         let first = midnight(ofMonth: month - count, day: fields.day)
         let equals = fields.day == length ? ownLength - length + 1 : 1

@@ -1,4 +1,5 @@
-/// Arithmetic of dates, times of day and timestamps with time zone.
+/// Defines SQL's `+` and `-` for the types `date`, `time` and `timestamptz`, such as `date + integer` or `time - time`,
+/// with PostgreSQL's range errors. The operators for plain timestamps and intervals are in ``TimeFunctions``.
 enum DateFunctions {
     static let all: [ScalarFunction] = dates + clocks + zoned
 

@@ -1,4 +1,7 @@
-/// extract, date_part, date_trunc and justify_…: the fields of timestamps and intervals.
+/// Defines the SQL functions that work on the calendar fields of dates, times, timestamps and intervals, with
+/// PostgreSQL's results. `extract` and `date_part` return one field, such as the hour. `date_trunc` rounds down to the
+/// start of a unit, such as the month. `justify_hours` and `justify_days` carry an interval's hours over into days, and
+/// its days into months.
 package enum TimeFields {
     package static let all: [ScalarFunction] =
         parts("extract", .numeric) + parts("date_part", .double) + dayParts + clockParts + zonedTruncation + truncation

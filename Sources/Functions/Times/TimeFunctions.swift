@@ -1,4 +1,6 @@
-/// SQL's arithmetic on timestamps and intervals, and the functions that give the bounds of a time's tumbling window.
+/// Defines SQL's arithmetic on timestamps and intervals, and the functions `tumble_start` and `tumble_end`. Streaming
+/// queries use those two to group rows into *tumbling windows*: consecutive periods of one fixed length, such as every
+/// five minutes.
 package enum TimeFunctions {
     package static let all: [ScalarFunction] = arithmetic + factors + windows + TimeFields.all
 

@@ -1,7 +1,10 @@
-/// Moves a time by a fixed length, for the bounds that the planner derives from a condition.
+/// From a user's condition on times, such as `a.ts < b.ts + interval '1 hour'`, the query planner derives bounds of its
+/// own, of the form "this time plus a fixed length". It computes them with the internal function `time_shift`, which
+/// this file defines.
 ///
-/// Such a bound must not fail where the written condition does not. So a result beyond the range of timestamps is the
-/// first or the last finite time. Infinite times stay as they are, and no time zone plays a part.
+/// The ordinary `+` would not do, because it fails on overflow, and a derived bound must not fail where the user's
+/// condition does not. So `time_shift` clamps its result to the first or the last finite timestamp. Infinite times stay
+/// as they are, and no time zone plays a part.
 package enum TimeShift {
     /// The function's name in plans. Its second argument is an interval of microseconds alone.
     package static let name: String = "time_shift"

@@ -1,6 +1,10 @@
-/// Functions whose values depend on a time zone. In the registry they work in UTC. A plan that was made in another zone
-/// calls them by a key that names that zone, so it gives the same rows wherever and whenever it runs.
-/// Likewise, a plan that was made with `DateStyle = DMY` has other keys for the casts that read dates.
+/// The result of `date_trunc('day', ts)` depends on the session's time zone, but a view must give the same rows
+/// wherever and whenever it runs. So the zone is fixed when the query is planned. A plan names each function by a
+/// string, its *key*. The plain key means UTC, and for any other zone the planner puts the zone's name before the key.
+/// Likewise, a plan that was made with `DateStyle = DMY` has a prefix on the keys of casts that read dates.
+///
+/// This type says which functions need such prefixes, builds and splits the keys, and wraps the plain function so that
+/// it runs with the settings that a key names.
 package enum ZonedFunctions {
     private static let prefix: String = "zone "
 
@@ -71,7 +75,8 @@ package enum ZonedFunctions {
         }
     }
 
-    /// Kernels that are not named here take the zone from ``TextStyle/current``.
+    /// Returns the function's loop over a batch, adapted to the zone. Functions that the `switch` does not name need no
+    /// adapting, because they take the zone from ``TextStyle/current``.
     private static func kernel(of base: ScalarFunction, in zone: TimeZone) -> ScalarFunction.Kernel {
         switch base.name {
         case "cast_timestamp", "cast_date", "cast_time", "age":

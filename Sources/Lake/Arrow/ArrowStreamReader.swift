@@ -1,8 +1,9 @@
 internal import CParquet
 
-/// Reads a stream in Arrow's IPC format.
+/// Clients may send records over HTTP in Apache Arrow's IPC stream format. This converts such a request body into lines
+/// of JSON, so that the HTTP route can go on as for a JSON request. The Arrow library does the decoding.
 package enum ArrowStreamReader {
-    /// The rows as lines of JSON, with their values spelt as those of Parquet's files are.
+    /// Returns one line of JSON for each row. Values are spelt as they are when a Parquet file is read as JSON.
     ///
     /// - Parameter hold: is told the size of the lines while they grow, and may end the work.
     package static func lines(of stream: [UInt8], hold: (Int) throws -> Void) throws -> [UInt8] {

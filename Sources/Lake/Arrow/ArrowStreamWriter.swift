@@ -2,10 +2,11 @@ internal import CParquet
 package import Dataflow
 internal import Reading
 
-/// Writes batches of rows as a stream in Arrow's IPC format.
+/// Encodes the rows of a query's result in Apache Arrow's IPC stream format, for clients that ask for this format over
+/// HTTP. Each call of ``write(_:)`` turns one batch of rows into the next bytes of the stream.
 ///
-/// A column whose values do not all fit one of Arrow's types goes as its text. Each field names its SQL type in the
-/// metadata `sql_type`.
+/// A column whose SQL type has no matching Arrow type is sent as text. Each field names its SQL type in the metadata
+/// `sql_type`.
 package final class ArrowStreamWriter {
     package static let mediaType: String = "application/vnd.apache.arrow.stream"
 
@@ -35,7 +36,7 @@ package final class ArrowStreamWriter {
 
     deinit { library.rows.free_writer(writer) }
 
-    /// The shim's letters for the types that Parquet's files do not use.
+    /// The letters by which the C wrapper of the Arrow library knows the types that Parquet files do not use.
     private static let kinds: [DataType: Unicode.Scalar] = [.smallint: "h", .interval: "I"]
 
     /// The stream's next bytes. Call it within the ``TextStyle`` of the reader.

@@ -1,7 +1,9 @@
 package import Dataflow
 
-// Converts Dataprism's columns to and from the layouts that Arrow and Parquet use, such as arrays as offsets into one
-// flat column of elements. It also has the small helpers for copying and mapping columns that the module shares.
+// Dataprism stores each SQL array as one packed value, but Arrow and Parquet keep the elements of all rows in one flat
+// column, with offsets that say where each row begins. `Lists` converts between these two layouts. The file also has
+// the small helpers with which the Parquet and Arrow code copies, maps and iterates over columns, and turns them into
+// text.
 
 /// A column of arrays, with all their elements in one column.
 struct Lists {
@@ -30,7 +32,9 @@ struct Lists {
 }
 
 extension Lists {
-    /// - Parameter shaped: gets the rows with dimensions or bounds.
+    /// Flattens a column of arrays.
+    ///
+    /// - Parameter shaped: gets the rows whose arrays have dimensions or bounds, which the flat layout loses.
     init(_ column: Column, shaped: inout Set<Int>) {
         let builder: ColumnBuilder = ColumnBuilder(type: column.type.element ?? column.type)
         var offsets: [Int32] = [0]
@@ -51,7 +55,7 @@ extension Lists {
 }
 
 extension Column {
-    /// The text of each value, as `finish` leaves it.
+    /// Returns a column with the text of each value. `finish` may edit each text before it is stored.
     package func texts(finish: (inout [UInt8]) -> Void = { _ in }) -> Column {
         let builder = ColumnBuilder(type: .text, capacity: count)
         var text: [UInt8] = []

@@ -1,7 +1,11 @@
 internal import Dataflow
 internal import Reading
 
-/// Parses the values that Parquet files store as text, above all JSON documents, back into columns of their type.
+/// Dataprism stores values in Parquet files as text if the format has no fitting type, above all `jsonb` documents.
+/// When such a file is read, this type parses the texts back into a column of the SQL type. For speed, it first tries
+/// the fast JSON parser that reads incoming records, and gives only the remaining values to the general parser.
+///
+/// It also tells the writer whether a `jsonb` column still holds unparsed JSON text, which can be stored as it is.
 enum Documents {
     /// How many texts are copied for the reader at once. They are few enough to stay in the core's cache.
     private static let rowsAtOnce: Int = 128
@@ -41,7 +45,8 @@ enum Documents {
         return builder.finish()
     }
 
-    /// Gives each text to the quick reader of records, as the only field of one. What that does not take is NULL.
+    /// Wraps each text in a record `{"v":…}`, and gives it to the fast path of the JSON record parser. A value that the
+    /// fast path does not accept comes back as NULL.
     private static func parseOrdinary(_ texts: Column, _ type: DataType, _ need: Need) -> Column {
         let table: TableSchema = TableSchema(
             name: "", topic: "", columns: [ColumnSchema(name: "v", type: type)], format: .json, connector: "",

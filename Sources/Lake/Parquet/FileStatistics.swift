@@ -1,7 +1,9 @@
 internal import Dataflow
 
-/// The statistics that an Iceberg manifest keeps for a Parquet file: sizes, counts and bounds of its columns, by which
-/// query engines skip files. The keys of the dictionaries are the ids of fields. This is a stored format.
+/// An Iceberg table lists its Parquet files in *manifests*, with the sizes, counts and value bounds of each file's
+/// columns, so that query engines can skip files. ``ParquetWriter`` collects these statistics in this type while it
+/// writes a file. The keys of the dictionaries are Iceberg's field ids. The encoded form is stored, so it must stay
+/// readable.
 package struct FileStatistics: Sendable, Codable {
     package var sizes: [Int: Int] = [:]
     /// How many values there are, and how many of them are NULL and NaN.
@@ -30,7 +32,8 @@ package struct FileStatistics: Sendable, Codable {
         }
     }
 
-    /// Returns the column with NULL for NaN, which is no bound.
+    /// Adds a written column to the sizes and counts. NaN must not become a bound, so if the column has any, this
+    /// returns the column with NULL in their place. Otherwise it returns nil.
     mutating func count(_ column: Column, of field: LakeField, in bytes: Range<Int>) -> Column? {
         sizes[field.elementID == 0 ? field.id : field.elementID, default: 0] += bytes.count
         guard field.elementID == 0 else { return nil }

@@ -7,15 +7,15 @@ package struct LakeField: Sendable, Hashable, Codable {
     package var name: String
     /// The type of the values as they are stored.
     package let type: DataType
-    /// nil unless it has decimals.
+    /// The precision and scale, if the values are stored as decimals.
     package let digits: NumericModifier?
-    /// Iceberg's numbers for it, and for its elements if it is a list.
+    /// Iceberg's ids of the field, and of its elements if it is a list.
     package var id: Int
     package var elementID: Int
     package var isRequired: Bool = false
     let isDocument: Bool
 
-    /// The letter by which the shim knows each type, and Iceberg's name.
+    /// For each type, the letter by which the C wrapper of the Parquet library knows it, and Iceberg's name.
     private static let types: [DataType: (letter: Unicode.Scalar, name: String)] = [
         .boolean: ("b", "boolean"), .integer: ("i", "int"), .bigint: ("l", "long"), .real: ("f", "float"),
         .double: ("d", "double"), .bytea: ("y", "binary"), .date: ("D", "date"), .time: ("t", "time"),
@@ -107,7 +107,8 @@ package struct LakeField: Sendable, Hashable, Codable {
         return builder.finish()
     }
 
-    /// Undoes ``stored(_:lost:)``, as far as `need` asks.
+    /// Converts a stored column back to its SQL type, undoing ``stored(_:lost:)``. Of JSON documents, only the parts
+    /// that `need` names have to be parsed.
     package static func restored(_ column: Column, as type: DataType, need: Need) throws -> Column {
         guard column.type != type else { return column }
         if let element: DataType = type.element {

@@ -58,7 +58,8 @@ package final class ParquetFooter: @unchecked Sendable {
         (self.library, self.footer) = (library, footer)
     }
 
-    /// Where the file has a field of its table. Files that were not written for Iceberg have only names.
+    /// Returns the index of the file's column with this Iceberg field id. Files that were not written for Iceberg have
+    /// no ids, so their columns are found by name.
     package func place(of id: Int, named name: String) -> Int? {
         outline.fields.firstIndex { $0.id == id || $0.id < 0 && $0.name == name }
     }

@@ -1,7 +1,9 @@
 internal import CParquet
 internal import Glibc
 
-/// Loads the shared library that wraps Apache Arrow's Parquet code for Dataprism. Once loaded, it is never unloaded.
+/// Dataprism reads and writes Parquet and Arrow data through Apache Arrow's C++ code, which a separate shared library
+/// wraps. That library is loaded only when it is needed, and may not be installed. Creating this value loads it, or
+/// fails with advice, and gives access to its two tables of C functions. The library is never unloaded.
 package struct ParquetLibrary {
     let rows: dp_parquet
     let columns: dp_columns

@@ -2,8 +2,9 @@ internal import CParquet
 internal import CXXHash
 package import Dataflow
 
-// Writes Parquet files for the archive and for Iceberg tables, through the Arrow library. The writer also collects the
-// file's statistics, and returns the range and the hash of each chunk, so that a reader can detect damage.
+// Writes Parquet files through the Arrow library, for Iceberg tables and for the archive, which keeps a table's old
+// records. `ParquetWriter` builds a file in memory, one row group at a time, and collects the file's statistics. For
+// each column that it writes, it returns a `Chunk` (a byte range and its hash), so that a reader can detect damage.
 
 /// Some bytes of a file, and their hash.
 package struct Chunk: Sendable, Codable {
@@ -81,7 +82,7 @@ package final class ParquetWriter {
         }
     }
 
-    /// Adds bytes that other readers never see.
+    /// Adds bytes between the row groups. The Parquet metadata does not mention them, so other programs never see them.
     func write(aside bytes: [UInt8]) throws -> Chunk {
         try bytes.withUnsafeBytes { raw in
             try adding { library.columns.write_aside(writer, dp_parquet_bytes(raw), &$0) }

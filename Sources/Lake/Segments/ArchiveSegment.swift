@@ -1,16 +1,20 @@
 package import Dataflow
 
-/// Describes a *segment*: one Parquet file of the archive, with consecutive records of one partition. The archive keeps
-/// a table's records after the log has deleted them. This is a stored format.
+/// The *archive* keeps a table's records as Parquet files after the log has deleted them. A *segment* is one such file,
+/// with consecutive records of one log partition. This type is the segment's entry in the archive's list of files, and
+/// is a stored format. It also builds and parses the file's name.
+///
+/// The extension of ``TableSchema`` below gives the archive's columns, and the hashes that reveal when a table's
+/// definition has changed since a segment was written.
 package struct ArchiveSegment: Sendable, Hashable, Codable {
     package let partition: Int
     /// The offsets that the segment covers. Some of them may have no record.
     package let offsets: Range<Int64>
-    /// The size and the hash of its footer, which has the hashes of all else.
+    /// The size and the hash of the file's footer, which holds the hashes of the rest of the file.
     package let footerBytes: Int
     let hash: UInt64
     package let bytes: Int
-    /// The folder of the log that has written it.
+    /// The archive folder of the log that wrote the segment. A copy of a log has another folder than the original.
     package var home: String = ""
     /// The first and the latest append time.
     package var oldest: Int64 = 0
@@ -18,11 +22,12 @@ package struct ArchiveSegment: Sendable, Hashable, Codable {
     /// How full it is, in the unit of ``ParquetWriter/fullBytes``. Records that compress well count for more than their
     /// bytes.
     package var load: Int = 0
-    /// The rows that other engines see.
+    /// The number of Parquet rows, which other query engines see.
     package var rows: Int = 0
     /// See ``TableSchema/editions(in:start:)``.
     package var edition: UInt64 = 0
-    /// If it has a truncation of a table with a key: the offset below which that has removed all rows.
+    /// Set if the segment has a truncation of a table with a primary key: the offset below which the truncation has
+    /// removed all rows.
     package var swept: Int64?
 
     /// The name of the segment's file, which holds all that a reader needs to know of the segment.
@@ -49,15 +54,16 @@ extension ArchiveSegment {
 }
 
 extension TableSchema {
-    /// A hash of the parts of the definition that decide how records are parsed. Tables with the same form make the
-    /// same values of each record.
+    /// A hash of the parts of the definition that decide how records are parsed. Two tables with the same form parse
+    /// each record into the same values.
     package var form: UInt64 {
         StableJSON.hash(
             columns, primaryKey, hasNullKeys == true, format, formatName, connector, rules, ReadingOptions(options),
             lineage?.fields ?? Lineage.Fields(), lineage?.schemaVersions ?? [])
     }
 
-    /// Returns a hash of all that decides which rows some records give. A segment with another one is written again.
+    /// Returns a function that computes the *edition* of a range of offsets: a hash of everything that decides which
+    /// rows those records give, including later corrections. A segment whose stored edition differs is written again.
     ///
     /// - Parameter start: where the table's records begin.
     package func editions(in partition: Int, start: Int64) -> (Range<Int64>) -> UInt64 {

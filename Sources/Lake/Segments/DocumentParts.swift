@@ -1,24 +1,27 @@
 internal import Dataflow
 
-/// Stores the JSON documents of an archived column a second time, split by their common paths. A reader that needs only
-/// a few members can then fetch those, without parsing whole documents. Each value of this type describes one path, and
-/// has the paths below it as children. This is a stored format.
+/// A view often reads only a member or two of a large JSON column, such as `doc->>'user'`. When the view is computed
+/// again from the archive (the Parquet files with a table's old records), parsing whole documents would be slow. So the
+/// archive stores the documents a second time, split by their common paths, and a reader fetches only the paths that it
+/// needs. This type writes those parts, and assembles reduced documents from them.
 ///
-/// A path's chunk has an entry for each row, for each object at the path above, or for each element of the arrays
-/// there. An entry is a length byte and that many bytes: none for a missing value, a scalar as ``JSONB`` has it, an
-/// object's tag, or an array's tag and count.
+/// Each value of this type describes one path, and has the paths below it as children. This is a stored format. A
+/// path's *chunk* (its bytes in the file) has an entry for each row, for each object at the parent path, or for each
+/// element of the arrays at the parent path. An entry is a length byte and that many bytes: none for a missing value, a
+/// scalar as ``JSONB`` encodes it, an object's tag, or an array's tag and count.
 struct DocumentParts: Sendable, Codable {
     /// nil for the whole document, and for the elements of arrays.
     private let name: [UInt8]?
     private let chunk: Chunk
     private let count: Int
     private let hasObjects, hasArrays: Bool
-    /// The size of its values without their members and elements, and with what they add to their parents.
+    /// The room that this path's values take in assembled documents, including their keys and offsets in their parents,
+    /// but not their own members and elements.
     private let bytes: Int
     /// The parts below this path, in the order of an object's keys. The part for the elements of arrays comes last.
     private let children: [DocumentParts]
 
-    /// Fewer rows are parsed quickly enough.
+    /// A column with fewer rows is not split, because it is parsed quickly enough.
     private static let rowsMin: Int = 512
     private static let pathsMax: Int = 48
     private static let depthMax: Int = 4
@@ -95,7 +98,7 @@ struct DocumentParts: Sendable, Codable {
         let elements: Int?
     }
 
-    /// The paths that make up what is needed, level by level. nil if one is not kept.
+    /// Returns the paths that together supply `need`, level by level. Returns nil if a needed path is not stored.
     private func paths(for need: Need) -> [(part: DocumentParts, members: Range<Int>, elements: Int?)]? {
         var queue: [(DocumentParts, Need)] = [(self, need)]
         var found: [(DocumentParts, Range<Int>, Int?)] = []
@@ -125,7 +128,8 @@ struct DocumentParts: Sendable, Codable {
 
     func chunks(for need: Need) -> [Chunk]? { paths(for: need)?.map(\.part.chunk) }
 
-    /// Documents with only what is needed. nil if their texts must be parsed for that.
+    /// Assembles documents that have only the needed parts. Returns nil if those parts are not stored, so that the
+    /// documents' texts must be parsed.
     func column(for need: Need, _ chunks: [FileChunk]) throws -> Column? {
         guard let paths = paths(for: need) else { return nil }
         var buffers: [ColumnBuffer] = []

@@ -1,15 +1,20 @@
 internal import CZstd
 internal import Log
 
-/// The part of a group of archived records that their Parquet columns do not hold, and that a replay needs: their
-/// append times and marks, and the records that no row describes fully. This is a stored format.
+/// The archive stores a table's old records as rows of Parquet files. To compute views from the archive as from the
+/// log, Dataprism needs more than the rows: the records' offsets and append times, the *marks* in their keys (notes on
+/// the sender and its progress in time), and the original bytes of records that no row describes fully, such as
+/// rejected ones. A *frame* holds these facts for one group of records, as runs of similar records.
+///
+/// This file defines the frame and its compressed encoding, which is a stored format, and has a small wrapper of zstd.
 struct Frame: Sendable {
     enum Kind: Int32, BitwiseCopyable {
         /// Each record is one row of the file, which says all about it.
         case plain
         /// The record has a row that does not describe it fully, such as a deletion. The frame holds the record.
         case shown
-        /// The record has no row, because it is a dead letter, a void record or a mark. The frame holds the record.
+        /// The record has no row, because it was rejected (a dead letter), was cancelled, or has only marks. The frame
+        /// holds the record.
         case hidden
     }
 
@@ -19,7 +24,8 @@ struct Frame: Sendable {
         var count: Int = 1
         let time: Int64
         let kind: Kind
-        /// Where ``Frame/bytes`` has the key with the marks of plain records, or else the records themselves.
+        /// A range of ``Frame/bytes``. For plain records it has the key with their marks, and for other kinds the
+        /// records themselves.
         var bytes: Range<Int>
         /// How many records, rows and whole records come before it.
         var before: (records: Int, rows: Int, whole: Int) = (0, 0, 0)
@@ -31,7 +37,7 @@ struct Frame: Sendable {
     var bytes: [UInt8] = []
     /// The lengths of the records that the frame holds whole.
     var lengths: [RecordSet.Lengths] = []
-    /// The place of each record in its request. It is empty if no record has a place.
+    /// The position of each record in the request that brought it. It is empty if no record's position is known.
     var places: [Int32] = []
 
     private static let runWords: Int = 5
@@ -54,7 +60,7 @@ struct Frame: Sendable {
 }
 
 extension Frame {
-    /// The hash of the bytes was checked.
+    /// Decodes a frame. The caller must have checked the hash of the bytes.
     init(packed: ArraySlice<UInt8>) throws {
         self.init()
         let all: [UInt8] = try Zstd.unpack(packed)

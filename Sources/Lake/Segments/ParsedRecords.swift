@@ -2,8 +2,13 @@ internal import Dataflow
 internal import Log
 package import Reading
 
-/// Archived records whose values are already in columns, and so need no parsing. The reader still applies the table's
-/// checks to each record, so it gets the same rows as from the log.
+/// A view can be computed again from the archive, the Parquet files with a table's old records. Those files already
+/// have the values in columns, so the records need not be parsed again. This type holds one group of records in that
+/// form, as ``SegmentFile`` has read it, and ``decode(_:with:)`` turns it into batches of rows.
+///
+/// The table's checks are still applied to each record, so the rows are the same as from the log. *Plain* records,
+/// which their row describes fully, come from the columns. The others are parsed from their original bytes, which the
+/// group's ``Frame`` holds.
 package struct ParsedRecords: Sendable {
     package let offsets: Range<Int64>
     /// The mean size of a record.
@@ -35,6 +40,7 @@ package struct ParsedRecords: Sendable {
 
     package var byteCount: Int { columns.reduce(frame.bytes.count) { $0 + ($1?.byteCount ?? 0) } }
 
+    /// Whether these columns include everything that `other` asks for.
     package func has(_ other: WantedColumns) -> Bool { wanted.union(other)?.needs == wanted.needs }
 
     /// The runs that have records from an offset on.

@@ -2,9 +2,10 @@ internal import Dataflow
 internal import Glibc
 internal import Log
 
-/// Lets the archive rebuild the original bytes of records without storing their texts twice. An archive file keeps both
-/// each raw record and the row that was parsed from it. The record's *remainder* is the record with those texts cut out
-/// that the row's columns already hold. This is a stored format.
+/// The archive stores a table's old records in Parquet files, and must be able to give back both the parsed rows and
+/// the original bytes. Storing both in full would store long texts twice. So beside each row it keeps only the record's
+/// *remainder*: the record with those texts cut out that the row's columns already hold. This type makes remainders,
+/// and rebuilds records from them. This is a stored format.
 ///
 /// A remainder is the length of the key (32 bits, −1 for none), the key, and a list of parts. A part is a length (32
 /// bits), that many literal bytes, and the number of the text column (16 bits) whose value was cut out after them. The

@@ -2,8 +2,11 @@ package import Dataflow
 package import Log
 package import Reading
 
-// Reads one Parquet file of the archive, which `SegmentWriter` has written. A reader can get the original records back,
-// or only the parsed columns that it needs, which is faster.
+// Reads one *segment*: a Parquet file that `SegmentWriter` has written for the archive, which keeps a table's records
+// after the log has deleted them. The file is divided into *groups* of consecutive records. For each group, a reader
+// asks which byte ranges to fetch, and then gets either the original records back, or only the parsed columns that it
+// needs (`WantedColumns`), which is faster. Parsed columns can be used only while the table has the same *form*, the
+// hash of its rules for parsing, as when the file was written.
 
 /// The columns, and the parts of them, that a reader needs if it can use parsed columns in place of raw records.
 package struct WantedColumns: Sendable {
@@ -18,7 +21,7 @@ package struct WantedColumns: Sendable {
         self.needs = table.columns.indices.map { $0 == table.eventTime?.column ? .whole : needs?[$0] ?? .whole }
     }
 
-    /// What serves both. nil if their tables differ in form.
+    /// Returns the columns that serve both readers, or nil if their tables differ in form.
     package func union(_ other: WantedColumns) -> WantedColumns? {
         guard form == other.form else { return nil }
         var both: WantedColumns = self
@@ -29,7 +32,7 @@ package struct WantedColumns: Sendable {
 
 /// Reads the file of an ``ArchiveSegment``, one group at a time. Nothing is used before its hash was checked.
 package struct SegmentFile: Sendable {
-    /// The note in the footer. This is a stored format.
+    /// Dataprism's own description of the file, which is kept as JSON in the Parquet footer. This is a stored format.
     package struct Summary: Sendable, Codable {
         var version: Int = 1
         /// A random number, so that no two files have the same hash, and with it the same name.
@@ -38,7 +41,8 @@ package struct SegmentFile: Sendable {
         let fields: [LakeField]
         /// The state of the partition's watermark after the file's last record.
         package var origins: Origins
-        /// Files of earlier releases have only the bounds of whole numbers and times.
+        /// Files from earlier versions of Dataprism have no `statistics`, but only these bounds of whole numbers and
+        /// times.
         var bounds: [Int: ClosedRange<Int64>] = [:]
         var statistics: FileStatistics?
         package var groups: [Group] = []
@@ -48,7 +52,8 @@ package struct SegmentFile: Sendable {
         package let offsets: Range<Int64>
         /// The latest append time.
         package let newest: Int64
-        /// The number of the group's records, their bytes, and how many of their runs are not plain.
+        /// The number of the group's records, their bytes, and the number of runs of records that a row does not
+        /// describe fully (see ``Frame/Kind``).
         let records, bytes, oddRuns: Int
         /// The group's ``Frame`` is either here, if it is small, or in a chunk of its own.
         let smallFrame: [UInt8]
@@ -57,7 +62,7 @@ package struct SegmentFile: Sendable {
         let columns: [Chunk]
         /// The chunk with the group's ``Remainders``.
         let rest: Chunk
-        /// By the place of a column: the texts of its least and its greatest value, and the parts of its documents.
+        /// By column index: the texts of the column's least and greatest value, and the parts of its JSON documents.
         var extremes: [Int: [String]]?
         var documents: [Int: DocumentParts]?
     }
@@ -98,7 +103,8 @@ package struct SegmentFile: Sendable {
             && group.oddRuns <= max(group.records / Self.oddRunRecords, 256)
     }
 
-    /// The offsets of the groups that give this table no row within the ranges.
+    /// Returns the offsets of the groups that a reader can skip, because their least and greatest values show that no
+    /// row lies within `ranges`.
     package func offsets(outside ranges: [Int: ColumnRange], form: UInt64) throws -> [Range<Int64>] {
         try summary.groups.filter { group in
             try form == summary.form && group.oddRuns == 0
@@ -153,7 +159,7 @@ package struct SegmentFile: Sendable {
             frame: try frame(of: group, chunks), columns: columns)
     }
 
-    /// A group's records as they came.
+    /// Rebuilds a group's records with their original bytes.
     package func records(group number: Int, _ chunks: [FileChunk]) throws -> [RecordBatch] {
         let group: Group = summary.groups[number]
         let (frame, columns): (Frame, [Column]) = (

@@ -2,8 +2,13 @@ package import Dataflow
 package import Log
 package import Reading
 
-/// Writes the Parquet file of an ``ArchiveSegment``. The file's rows are the records that the table accepts. Everything
-/// else that a replay needs is stored between the row groups (see ``Frame``).
+/// The *archive* keeps a table's records after the log has deleted them. This class turns consecutive records of one
+/// log partition into one Parquet file of the archive, a *segment* (``ArchiveSegment``). The archiver calls
+/// ``add(_:below:)`` for each batch of records, and then ``finish()``.
+///
+/// The records that the table accepts become the file's rows, which other query engines can read. Dataprism must also
+/// be able to get the original records back, including rejected ones. The data for that is stored between the row
+/// groups, where other engines do not look (see ``Frame`` and ``Remainders``).
 package final class SegmentWriter {
     private let partition: Int
     /// nil if no table reads the records.
@@ -24,13 +29,14 @@ package final class SegmentWriter {
     private static let groupsMax: Int = 64
     /// A frame of up to this size is in the footer, which saves a request.
     private static let smallFrameBytes: Int = 1 << 10
-    /// Each part of a group has its own columns until the group is written. So many small ones are joined.
+    /// Each added batch has its own columns until the group is written. Once there are this many such parts, they are
+    /// joined into one.
     private static let partsMax: Int = 256
 
     /// - Parameters:
-    ///   - fields: for the table's ``TableSchema/archivedColumns``.
+    ///   - fields: the Parquet fields for the table's ``TableSchema/archivedColumns``.
     ///   - start: the table skips the records below this offset.
-    ///   - origins: what came of the records before those that it reads here.
+    ///   - origins: the state of the partition's watermark after the records that precede this file.
     package init(
         _ table: TableSchema?, fields: [LakeField], partition: Int, from offset: Int64, start: Int64, origins: Origins
     ) throws {
@@ -43,7 +49,7 @@ package final class SegmentWriter {
     package var end: Int64 { offsets.upperBound }
     package var isFull: Bool { file.byteCount >= ParquetWriter.fullBytes || summary.groups.count >= Self.groupsMax }
 
-    /// Adds those of the records that are new, and below an offset.
+    /// Adds the batch's records that lie below the offset `limit` and were not added before.
     package func add(_ batch: RecordBatch, below limit: Int64) throws {
         let last: Int64 = min(batch.end, limit)
         var offset: Int64 = max(end, batch.firstOffset)

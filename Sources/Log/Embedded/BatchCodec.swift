@@ -2,18 +2,18 @@ internal import CXXHash
 internal import CZstd
 import Synchronization
 
-/// Encodes a batch of records as one compressed blob with a checksum, and decodes it. The embedded log stores each
-/// batch in this form.
+/// The embedded log (Dataprism's store of records on one machine) keeps each batch of records in one row of a SQLite
+/// table. This type encodes a batch as a compressed blob with a checksum for that row, and decodes it.
 ///
 /// Layout, little-endian: byte 0 is the format (1), and byte 1 the compression (0 none, 1 zstd). Bytes 2–9 are an XXH3
-/// hash (64 bits, seed 0). It covers everything after byte 10, and the batch's place: topic id, partition, first
+/// hash (64 bits, seed 0). It covers everything after byte 10, and the batch's ``Location``: topic id, partition, first
 /// offset, record count and append time. Bytes 10–13 are the length of the uncompressed content. The content follows:
 /// two 4-byte lengths for each record (key and value, −1 for none), then the packed keys and values.
 ///
 /// Compressed content consists of one or more zstd frames. A writer makes one frame of the lengths and one of the rest,
 /// so that nothing is copied. If the records' *places* (their positions in the request that brought them) are known,
-/// they follow in a frame that zstd skips. So releases that do not know about places can still read the batch. Each
-/// place is stored as the distance from the previous one, with 7 bits per byte.
+/// they follow in a frame that zstd skips. So older versions of Dataprism, which do not know about places, can still
+/// read the batch. Each place is stored as the distance from the previous one, with 7 bits per byte.
 enum BatchCodec {
     static let headerBytes = 14
     /// Larger contents are refused. A record of the largest size fits many times.
@@ -94,7 +94,7 @@ enum BatchCodec {
         }
     }
 
-    /// Writes the hash when the batch's place is known.
+    /// Writes the hash into the blob, once the batch's location is known.
     static func seal(_ blob: inout [UInt8], _ place: Location) {
         let hash = blob.withUnsafeBytes { Self.hash($0, place) }
         blob.withUnsafeMutableBytes { $0.storeBytes(of: hash, toByteOffset: 2, as: UInt64.self) }
@@ -138,7 +138,7 @@ enum BatchCodec {
         let first = ZSTD_findFrameCompressedSize(stored.baseAddress, stored.count)
         guard ZSTD_isError(first) == 0 else { return nil }
         guard ZSTD_getFrameContentSize(stored.baseAddress, stored.count) == UInt64(lengthBytes) else {
-            // Older releases write everything as one frame.
+            // Older versions of Dataprism write everything as one frame.
             let content: [UInt8]? = decompress(stored, count: contentBytes)
             return content?.withUnsafeBytes { split($0, lengthBytes, places) }
         }
@@ -235,7 +235,7 @@ enum BatchCodec {
     }
 }
 
-/// Owns a blob until its place is known, so that sealing does not copy it.
+/// Owns a blob until its location is known, so that writing the hash does not copy the blob.
 final class UnsealedBlob: Sendable {
     private let blob: Mutex<[UInt8]>
 

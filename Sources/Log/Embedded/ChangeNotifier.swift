@@ -2,8 +2,10 @@ import Glibc
 import Synchronization
 internal import Threads
 
-/// Tells all processes that use a log directory about new appends. The committer touches a file, and inotify wakes the
-/// others.
+/// Several processes may share one embedded log (the SQLite file that stores all records), and readers should learn of
+/// new records without polling. After each commit, the writer calls ``signal(isAlone:)``, which writes a byte to a file
+/// in the log's directory. In each process, a thread watches that file with inotify, and wakes the listeners of
+/// ``stream()``.
 final class ChangeNotifier: Sendable {
     private let watchers = Watchers()
     private let file: Int32

@@ -1,14 +1,16 @@
-/// Copies SQLite's write-ahead log into the database, and lets the write-ahead log start over, so that it does not grow
-/// for ever. The embedded log does this itself because of a fault in SQLite.
+/// The embedded log stores records in a SQLite database, whose commits first go to SQLite's write-ahead log (WAL). A
+/// *checkpoint* copies the WAL into the database, after which the WAL can *start over* at its beginning and does not
+/// grow for ever. This type runs the checkpoints, because SQLite's automatic ones are not safe. ``CommitNumber``,
+/// further down, has the SQL for the counter of commits.
 ///
-/// Before SQLite 3.51.3, a checkpoint can lose committed rows. This happens if it begins while a commit resets a
-/// write-ahead log that was completely copied: it then believes that the new log's pages were copied, too
+/// Before SQLite 3.51.3, a checkpoint can lose committed rows. This happens if it begins while a commit resets a WAL
+/// that was completely copied: the checkpoint then believes that the new WAL's pages were copied, too
 /// (sqlite.org/wal.html#walresetbug). Debian 12 has 3.40.1. So these rules hold for all processes that share the log:
 /// - Only one checkpoint runs at a time.
-/// - A copy that runs beside commits begins with a small commit. So there is something to copy, and no commit resets
-///   the log until that is copied.
-/// - A process that makes the log start over holds the lock to commit.
-/// - No connection copies by itself.
+/// - A checkpoint that runs beside commits begins with a small commit. So there is something to copy, and no commit
+///   resets the WAL until that is copied.
+/// - A process that makes the WAL start over holds the lock to commit.
+/// - No connection checkpoints automatically.
 struct Checkpoint {
     /// How long to wait for readers of older states before the write-ahead log starts over. If they take longer, the
     /// start-over is tried again later.

@@ -2,19 +2,21 @@ import Threads
 import Glibc
 import Synchronization
 
-/// Writes to the embedded log by group commit. Only one thread writes, and all writes that are waiting share one SQLite
-/// transaction, and so one sync of the disk.
+/// Performs this process's writes to the embedded log, the SQLite database that stores all records. A sync of the disk
+/// is slow, so this uses group commit: callers submit ``Job``s to one thread, and all jobs that are waiting share one
+/// transaction and one sync. That thread also copes with a full disk, and reopens the database after a failed write.
 ///
-/// Another thread copies the write-ahead log into the database while commits continue. Under steady load, this copy
-/// never reaches the end, and the log can start over only there. So if the log gets too long, the committer lets the
-/// rest be copied between two transactions.
+/// A second thread makes *checkpoints*: it copies SQLite's write-ahead log (WAL) into the database while commits
+/// continue. The WAL can start over at its beginning only when all of it is copied, and under steady load the second
+/// thread never catches up. So if the WAL gets too long, the committing thread copies the rest between two
+/// transactions.
 final class Committer: Sendable {
     struct Job: Sendable {
         /// The bytes of the payload, which count towards the limit of a transaction.
         var bytes: Int
         /// Whether the job appends users' records, which may not use up the disk's reserve.
         var isForUsers: Bool
-        /// Whether the job appends to the control log.
+        /// Whether the job appends to the control log, the topic with the changes of the cluster's definitions.
         var isForControl: Bool = false
         var work: @Sendable (SQLiteConnection) throws(LogError) -> Void
         var finish: @Sendable (LogError?) -> Void

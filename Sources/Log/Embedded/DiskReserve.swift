@@ -1,11 +1,14 @@
 import Glibc
 import Synchronization
 
-/// The file `reserve` in a log's directory. It holds room on the disk, so that a full disk can be freed from inside.
+/// When the disk of the embedded log (the SQLite database that stores all records) is full, even deleting records
+/// fails, because a deletion must be written first. So the log keeps a preallocated file, `reserve`, and shrinks that
+/// file when room is urgently needed. This class sizes and releases the reserve, and refuses users' appends that would
+/// leave too little room.
 ///
-/// Users' records never get this room. Dataprism's own records, deletions and snapshots draw on it when the disk refuses
-/// them. All processes of the log share the file, and its size is all that they need to know of each other.
-/// docs/decisions/0020-disk-reserve.md has the reasons.
+/// Users' records never keep this room. Dataprism's own records, deletions and snapshots (saved states of the views)
+/// draw on it when the disk refuses them. All processes of the log share the file, and its size is all that they need
+/// to know of each other. docs/decisions/0020-disk-reserve.md has the reasons.
 final class DiskReserve: Sendable {
     /// The reserve is as large as the log, between these sizes. So it covers a whole write-ahead log.
     private static let bytesRange = (4 << 20)...(96 << 20)

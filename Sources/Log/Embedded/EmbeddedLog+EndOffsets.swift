@@ -1,12 +1,15 @@
 import Threads
 import Synchronization
 
-/// Finds the partitions that have got new records since a mark, so that the driver need not ask every partition for its
-/// end before each epoch. The cost depends only on the number of new batches. This file also carries out an
-/// ``AppendOffer``, which needs those ends.
+/// Dataprism processes records in steps, called *epochs*. Before each epoch, one node must find out which partitions
+/// have new records and where they now end. Asking every partition would be slow, so this file finds the ends from the
+/// batches that were inserted since a *mark*, a bookmark that the previous call returned. The cost depends only on the
+/// number of new batches. The file also carries out an ``AppendOffer``, an append that joins another commit and needs
+/// those ends.
 ///
-/// SQLite gives a new row an id above all that exist. So as long as a batch exists, all later batches have higher ids.
-/// A mark names several batches, because some of Dataprism's own records are deleted by the next append.
+/// SQLite gives a new row an id above all that exist. So as long as a batch exists, all later batches have higher ids,
+/// and a mark can be the id of the newest batch. A mark names several batches, because some of Dataprism's own records
+/// are deleted by the next append.
 extension EmbeddedLog {
     private static let newestBatches: String =
         "SELECT id, topic, partition, first FROM batches ORDER BY id DESC LIMIT 8"
@@ -20,6 +23,8 @@ extension EmbeddedLog {
         }
     }
 
+    /// A number that changes when a commit may have appended to the control log, the topic with the changes of the
+    /// cluster's definitions.
     package var controlStamp: Int64 { opening.controlCommit }
 
     func offer(_ offer: AppendOffer, writer: String, epoch: Int64) {

@@ -1,5 +1,6 @@
-/// Overwrites the records that an erasure names (the removal of data for good, such as a person's), and wipes their old
-/// bytes from the files. This is the one exception to the rule that records never change.
+/// A user may have to remove data for good, such as a person's. For such an *erasure*, this file overwrites stored
+/// records in the embedded log's SQLite database, and then wipes their old bytes from the free pages and the
+/// write-ahead log. This is the one exception to the rule that records never change.
 extension EmbeddedLog {
     /// Replaces the records of a stored batch by the same number of other records. The former records may stay in free
     /// pages and in the write-ahead log until ``scrub()``. Nothing happens if the batch was deleted meanwhile.

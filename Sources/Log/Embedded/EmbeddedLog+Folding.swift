@@ -1,7 +1,9 @@
 import Glibc
 
-/// Upgrades a log that release 0.5.0 wrote in format 2 back to format 1 when it is opened. Format 2 kept large batches
-/// uncompressed in separate files (``RawBatch``). *Folding* compresses each such file into its row of the database.
+/// Migrates an embedded log (the SQLite database that stores all records) that Dataprism 0.5.0 has written. That
+/// version used format 2, which kept large batches of records uncompressed in separate files (``RawBatch``). The
+/// present version uses format 1 again, with all batches in the database. So when the log is opened, each such file is
+/// *folded*: compressed into its row of the database, and then deleted.
 extension EmbeddedLog {
     static let rawVersion: Int64 = 2
 
@@ -12,7 +14,8 @@ extension EmbeddedLog {
     {
         connection.setBusyTimeout(milliseconds: options.openingMilliseconds)
         try connection.execute("PRAGMA synchronous = FULL")
-        // From then on, a node of 0.5.0 that shares the log takes this process for an older one, and compresses at once.
+        // Once the format is 1, a node of 0.5.0 that shares the log takes this process for an older version, and so
+        // writes no more raw batches.
         try withWriteLock(connection, locks, options) { () throws(LogError) in
             guard try connection.number("PRAGMA user_version") == rawVersion else { return }
             try connection.execute("PRAGMA user_version = \(formatVersion)")

@@ -1,5 +1,7 @@
-/// The embedded log's part of cleaning up: it lists and deletes the topics and writers that nobody needs any more, and
-/// gives their space back to the file system.
+/// Over time, the embedded log (the SQLite database that stores all records) collects *leftovers*: topics and
+/// registered writers that nobody needs any more. Dataprism's clean-up decides which these are. This file gives it the
+/// means to list, measure and delete them, and to shrink the database file so that the space returns to the file
+/// system.
 extension EmbeddedLog {
     package func tableTopics() async throws(LogError) -> [TopicDescription] {
         try await topics().filter { !$0.name.hasPrefix(LogCopy.ownPrefix) }

@@ -2,11 +2,14 @@ import Threads
 import Glibc
 import Synchronization
 
-/// The event log of one machine: a SQLite database in WAL mode. Several processes may share it.
+/// The *embedded* implementation of ``EventLog``, the durable store of all records that Dataprism takes in. It serves
+/// deployments on one machine, which then need no Kafka. The records are in a SQLite database in WAL mode, which
+/// several processes may share. This file opens the database and checks it for lost commits, and then serves the calls
+/// that manage topics and that append, read and trim records.
 ///
 /// Each row is a batch of records in one compressed blob with a checksum. So a few hundred inserts per second are
-/// enough for a million records. One thread commits, and a few others read. Encoding and decoding happen outside
-/// transactions.
+/// enough for a million records. One thread commits (``Committer``), and a few others read. Encoding and decoding
+/// happen outside transactions.
 package final class EmbeddedLog: EventLog {
     let path: String
     let committer: Committer
@@ -178,7 +181,8 @@ package final class EmbeddedLog: EventLog {
             }
         }
         if found != .whole {
-            // After the next crash, the rest after the end must not look like a part of the log.
+            // The write-ahead log ends in a torn or damaged write. It is emptied, so that those bytes cannot be
+            // mistaken for commits after the next crash.
             _ = try Checkpoint(connection: connection, locks: locks, options: options).startOver(truncating: true)
         }
         isPrepared = true

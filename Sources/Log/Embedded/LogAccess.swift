@@ -1,6 +1,8 @@
 import Glibc
 
-/// Makes a log private to its owner. Its files get the mode 0600 and its folder 0700, even if they existed before.
+/// The embedded log's directory holds all of the users' records, so other accounts on the machine must not read it.
+/// When the log is opened, this gives its files the mode 0600 and its folder 0700, even if they existed before. It also
+/// words a warning for a folder that stays open, and has two small helpers that list a folder and measure a file.
 package enum LogAccess {
     private static let database = "log.sqlite"
     /// Other files beside the database. The last two belong to a node, which may keep its data in the same folder.

@@ -1,8 +1,10 @@
 import Binary
 import Glibc
 
-// Tells embedded logs apart. The *identity* is a random number that a log shares with its copies and backups, so that a
-// node notices when it is given another log. `original(in:)` tells a log's own file from a copy of that file.
+// A node's saved state is valid only with the log from which it was computed, so the node must notice when it is given
+// another embedded log. For this, each log has an *identity*: a random number that it shares with its copies and
+// backups. `original(in:)` further tells a log's own file from a copy of that file, and `isInUse(_:)` says whether a
+// process has the log open.
 
 extension EmbeddedLog {
     /// A random number that identifies this log. It is created when it is first needed. Copies and backups keep it.

@@ -2,8 +2,9 @@ internal import CFutex
 import Glibc
 import Synchronization
 
-/// Coordinates the processes that share an embedded log, through the file `locks` in its directory. The file says whose
-/// turn it is to commit, who copies the write-ahead log, and how many commits were synced.
+/// Several processes may share one embedded log, the SQLite database that stores all records. This class coordinates
+/// them through the memory-mapped file `locks` in the log's directory. The file says whose turn it is to commit, who
+/// copies SQLite's write-ahead log into the database, and how many commits were synced.
 ///
 /// SQLite's write lock is no queue: a process that commits without a pause keeps the others out for seconds. So commits
 /// take turns in the order in which they asked. The locks are the kernel's. They cover single bytes of the file and end
@@ -100,8 +101,9 @@ final class LogLocks: @unchecked Sendable {
         set { word(0).pointee.store(Self.seal(newValue), ordering: .sequentiallyConsistent) }
     }
 
-    /// A commit's number after which no commit has appended to the control log. Earlier releases do not note such
-    /// appends, so all their commits count as appends to it.
+    /// The number of a commit after which no commit has appended to the control log, the topic with the changes of the
+    /// cluster's definitions. Earlier versions of Dataprism do not note such appends, so all their commits count as
+    /// appends to it.
     var controlCommit: Int64 {
         let synced = syncedCommit
         guard word(48).pointee.load(ordering: .sequentiallyConsistent) >= synced else { return synced }

@@ -1,8 +1,9 @@
 internal import CXXHash
 import Glibc
 
-/// A large batch that release 0.5.0 left uncompressed, in a file of its own. This type only reads such batches, so that
-/// opening the log can *fold* each one: compress it into its row of the database.
+/// Dataprism 0.5.0 stored large batches of records uncompressed, each in a file of its own beside the embedded log's
+/// SQLite database. The present version writes no such *raw* batches, but must still open those logs. This type finds
+/// and reads the files, so that each can be *folded*: compressed into its row of the database.
 ///
 /// Its row has a stub in place of the blob: the header of ``BatchCodec`` with the compression 2, the file's XXH3 hash in
 /// 8 bytes, and the number of places in 4. The file has the uncompressed content, the places in 4 bytes each, and zeros
@@ -62,7 +63,8 @@ struct RawBatch {
 }
 
 extension RawBatch {
-    /// The batch that has this file. nil if it was folded, deleted, overwritten, or never committed.
+    /// Returns the batch whose row refers to the file `name`. nil if the batch was folded, deleted, overwritten, or
+    /// never committed.
     static func owner(of name: String, _ connection: SQLiteConnection) throws(LogError) -> RawBatch? {
         let key: [Int64] = name.split(separator: "-").compactMap { Int64($0) }
         var found: RawBatch?

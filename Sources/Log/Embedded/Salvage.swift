@@ -1,7 +1,10 @@
-/// Makes a damaged embedded log readable from beginning to end, for `dataprism log accept-loss`.
+/// If the embedded log (the SQLite database that stores all records) is damaged, an operator can give up the lost
+/// records with `dataprism log accept-loss`. This type does that repair: it finds the damaged and missing batches, and
+/// makes the log readable from beginning to end again.
 ///
-/// Empty records replace those that cannot be read, so that all others keep their offsets. Tables show them as dead
-/// letters. Dataprism's own records cannot be left out. If they are damaged, only a backup helps.
+/// Empty records replace those that cannot be read, so that all others keep their offsets. Tables show the empty
+/// records as dead letters, that is, as rejected records. Dataprism's internal records cannot be left out. If they are
+/// damaged, only a backup helps.
 struct Salvage {
     let scan: LogScan
     let connection: SQLiteConnection

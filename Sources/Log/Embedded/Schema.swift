@@ -1,5 +1,11 @@
-/// The SQLite tables of the embedded log, and the SQL that reads and changes them. ``EmbeddedLog`` calls these
-/// functions on its threads. Call all of them within a transaction.
+/// The SQLite tables of the embedded log, Dataprism's store of records on one machine, and the SQL that reads and
+/// changes them. ``EmbeddedLog`` calls these functions on its threads, always within a transaction.
+/// ``AppendTransaction``, further down, carries out an append.
+///
+/// As in Kafka, `topics` are divided into `partitions`, whose records are numbered by offset and stored in `batches`.
+/// `writers` has an *epoch* for each writer's id, a counter that rises when the id is opened again, so that the older
+/// writer is refused. `answers` has the responses to appends with an idempotency key, for clients that repeat an
+/// append.
 enum Schema {
     static let statements = [
         """

@@ -1,5 +1,7 @@
-/// A record of the topic `_dataprism.appends`, which says where in Kafka the records of one append are. From these
-/// notices, all nodes learn that there are new records, and which offsets belong together (``AppendRanges``).
+/// When Dataprism keeps its log in Kafka, one append may write to several partitions, and Kafka does not tell readers
+/// which records were written together. So the writer also writes a *notice* to the topic `_dataprism.appends`, which
+/// lists the append's offsets in each partition. From the notices, all nodes learn that there are new records, and
+/// which offsets belong together (``AppendRanges``). This type encodes and decodes a notice.
 ///
 /// It is written before the append's transaction is committed, and outside that transaction. So readers need not wait
 /// until the transaction is decided. If the append is given up, the notice does no harm, because its offsets have no

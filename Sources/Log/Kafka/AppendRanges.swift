@@ -1,10 +1,11 @@
-/// Tracks which offsets of a log in Kafka belong to one atomic append, so that no epoch's frontier covers only a part
-/// of an append.
+/// Dataprism processes its log in steps, each of which reads up to some offset in every partition. An append to several
+/// partitions is atomic, so these offsets must not *cut* it, that is, cover only some of its records. For a log in
+/// Kafka, this type remembers the offsets of recent appends, and adjusts proposed offsets so that they cut none.
 ///
-/// Kafka writes the end of a transaction into each partition at a different time, and the partitions' ends are read one
-/// after the other. So the ends may be after an append in one partition and before it in another. ``closed(_:)`` moves
-/// them back to where no append is cut, and where no [ordered](``PartitionAppend/orderedAt``) append comes without the earlier
-/// ones of its writer.
+/// Even the partitions' ends can cut an append: Kafka writes the end of a transaction into each partition at a
+/// different time, and the ends are read one after the other. ``closed(_:)`` moves such ends back to where no append is
+/// cut, and where no [ordered](``PartitionAppend/orderedAt``) append comes without the earlier ones of its writer.
+/// ``cut(_:after:)`` chooses offsets for a step that reads only a part of a backlog.
 package struct AppendRanges: Sendable {
     /// One append: for each partition, the offsets from its first record to its last. Records of others may be between
     /// them.
@@ -38,8 +39,8 @@ package struct AppendRanges: Sendable {
         if let writer { entry.writers = [writer] }
         entries.append(entry)
         if entries.count > entriesMax { Self.mergeOlderHalf(&entries) }
-        // Only ordered appends matter, those to several partitions, and those with room for a transaction that begins inside
-        // them and stays open longer.
+        // Ends can go wrong only for ordered appends, appends to several partitions, and appends that span several
+        // offsets, between which another transaction may begin and stay open longer.
         guard writer != nil || ranges.count > 1 || ranges.contains(where: { $0.end - $0.start > 1 }) else { return }
         open.append(entry)
         if open.count > entriesMax { Self.mergeOlderHalf(&open) }
@@ -133,8 +134,9 @@ package struct AppendRanges: Sendable {
         return ends.mapValuesWithKeys { partition, end in numbers[partition].flatMap { offsets[$0] } ?? end }
     }
 
-    /// The largest offsets up to `wanted` that cut no append. If they are not beyond `previous`, the smallest ones that
-    /// are. Neither `previous` nor the ends may cut an append. The ends must be at or above `wanted`.
+    /// Returns the largest offsets up to `wanted` that cut no append. If those make no progress beyond `previous`, it
+    /// returns the smallest such offsets that do. Neither `previous` nor the partitions' ends may cut an append, and
+    /// the ends must be at or above `wanted`.
     package func cut(_ wanted: [TopicPartition: Int64], after previous: [TopicPartition: Int64]) -> [TopicPartition:
         Int64]
     {

@@ -1,7 +1,8 @@
 internal import CRdkafka
 
-/// Turns the single messages that librdkafka delivers into the log's ``RecordBatch``es, each of which has consecutive
-/// offsets and one append time.
+/// When Dataprism keeps its log in Kafka, the client library librdkafka delivers records one message at a time, but
+/// readers of the log expect ``RecordBatch``es, each with consecutive offsets and one append time. This class collects
+/// the messages of one read of a partition into such batches.
 final class BatchReader {
     private var batches: [RecordBatch] = []
     private var next: Int64
@@ -9,7 +10,8 @@ final class BatchReader {
     private var time: Int64 = 0
     private var bytes: [UInt8] = []
     private var lengths: [RecordSet.Lengths] = []
-    /// The records' places in their request. The list is empty unless all records of the batch have a place.
+    /// Each record's position in the request that brought it. The list is empty unless all records of the batch have
+    /// one.
     private var places: [Int32] = []
     /// Whether the partition may have void ``QuickRecord``s, which the reader leaves out.
     private let hasVoid: Bool

@@ -1,7 +1,8 @@
 internal import Glibc
 
-/// Decides which Kafka brokers a client may connect to. The rule is checked at each connection, because a cluster names
-/// its brokers itself, so checking only the configured addresses is not enough.
+/// Lets the Kafka connector restrict which hosts a Kafka client may connect to. Checking the addresses that a user has
+/// configured is not enough, because a Kafka cluster tells the client about further brokers. So this class wraps a rule
+/// that ``KafkaClient`` checks at each connection, with the broker's name and its resolved address.
 package final class BrokerFilter: Sendable, Hashable {
     /// Says why a broker is refused, or nil if it is not. The address has 4 or 16 bytes.
     package typealias Rule = @Sendable (_ host: String, _ port: Int, _ address: [UInt8]) -> String?

@@ -1,9 +1,10 @@
-/// Finds out whether the append that has claimed an idempotency key was committed or given up. A *claim* is the record
-/// by which an append to a log in Kafka reserves its key (see ``KafkaKeys``). A repeated append needs the outcome to
-/// know whether it is a duplicate.
+/// A client that repeats a request sends the same idempotency key, so that its records are stored only once. In a log
+/// in Kafka, an append reserves its key by writing a *claim* record, and later an *answer* record with the response,
+/// both in its transaction (see ``KafkaKeys``). A repeated append that finds an earlier claim asks this actor whether
+/// that claim's transaction was committed or aborted, and so learns whether it is a duplicate.
 ///
-/// After an outage, all clients repeat their appends at once. So one reader serves all who ask: a round asks the brokers for the
-/// bounds once, and reads each part of the topic once, however many claims it has.
+/// After an outage, all clients repeat their appends at once. So one reader serves all who ask: each round asks the
+/// brokers for the topic's bounds once, and reads each part of the topic once, however many claims it has.
 actor KafkaClaims {
     private typealias Outcome = Result<IdempotentAnswer?, LogError>
 
@@ -23,9 +24,11 @@ actor KafkaClaims {
 
     private static let readBytes: Int = 256 << 10
 
-    /// The answer that was committed with a claim. nil if the claim was given up. Waits while the transaction is open.
+    /// Returns the answer that was committed with the claim at this offset, or nil if the claim was given up. Waits
+    /// while the claim's transaction is open.
     ///
-    /// Only the claim shows what became of it. Another open transaction may lie between it and its answer.
+    /// The outcome is judged by whether the claim itself can be read. A missing answer proves nothing, because another
+    /// open transaction may lie between the claim and its answer.
     func answer(to claim: Int64, _ text: [UInt8], in log: KafkaLog) async throws(LogError) -> IdempotentAnswer? {
         let outcome: Outcome = await withCheckedContinuation { continuation in
             waiting.append(

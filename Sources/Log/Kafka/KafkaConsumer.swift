@@ -2,12 +2,13 @@ internal import CRdkafka
 
 internal import Synchronization
 
-/// Reads partitions of Kafka topics, but never as a member of a group. The caller chooses the partitions and where to
-/// begin.
+/// Dataprism's wrapper around a consumer of the Kafka client library librdkafka. It reads records, and asks the brokers
+/// for offsets and metadata, both for a log that is kept in Kafka and for Kafka sources. It never joins a consumer
+/// group: the caller chooses the partitions and where to begin.
 ///
-/// A ``KafkaCursor`` is a place in one partition. A consumer has at most one cursor for each partition. librdkafka
-/// reads ahead on its own threads, up to the limit of its queues. If nobody uses a cursor, it stops. No call here
-/// blocks a thread of Swift's pool.
+/// Records are read through a ``KafkaCursor``, of which a consumer has at most one for each partition. librdkafka reads
+/// ahead on its own threads, and pauses when a cursor's queue is full. Its blocking calls run on dedicated threads, so
+/// no call here blocks a thread of Swift's pool.
 package final class KafkaConsumer: Sendable {
     let client: KafkaClient
     let settings: KafkaSettings
@@ -266,7 +267,8 @@ package final class KafkaConsumer: Sendable {
             ? calls : sideCalls[nextSide.add(1, ordering: .relaxed).newValue % sideCalls.count]
         let result: Result<Value, LogError> = await withCheckedContinuation { continuation in
             let isTaken = thread.submit {
-                // The calls before this one waited in vain, and so would this one.
+                // If this call has already waited in the queue for a whole time-out, the calls before it got no answer,
+                // and it would get none either.
                 guard !needsBroker || ContinuousClock.now - asked < .milliseconds(Self.answerMilliseconds) else {
                     return continuation.resume(
                         returning: .failure(LogError(.busy, "Kafka: no broker answers calls in time")))

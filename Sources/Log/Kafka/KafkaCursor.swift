@@ -1,8 +1,10 @@
 internal import CRdkafka
 internal import Synchronization
 
-/// Reads one Kafka partition in order, from a given offset on, while librdkafka fetches ahead. A ``KafkaConsumer``
-/// creates the cursor. Only one task may use it at a time.
+/// Reads one Kafka partition in order, from a given offset on, while the client library librdkafka fetches ahead. The
+/// cursor tracks its position, also past the offsets that Kafka's transaction markers take, and notices when a new
+/// leader has lost records that were already read. A ``KafkaConsumer`` creates the cursor. Only one task may use it at
+/// a time. The types at the end of the file hold the records that a Kafka source gets from a cursor.
 // SAFETY: librdkafka's calls for the queue and the topic may be made from any thread. Only one task uses the position.
 package final class KafkaCursor: @unchecked Sendable {
     package let topic: String
@@ -43,7 +45,8 @@ package final class KafkaCursor: @unchecked Sendable {
 
     deinit { stop() }
 
-    /// How many offsets lie behind another producer's open transaction, once all before it is read. It asks no broker.
+    /// How many offsets cannot be read yet because another producer's transaction is open. It is 0 until all earlier
+    /// records have been read. This asks no broker.
     package var heldBack: Int64 { isCaughtUp ? max(0, highWatermark - position) : 0 }
 
     /// The partition's high watermark, as the last fetch has reported it.

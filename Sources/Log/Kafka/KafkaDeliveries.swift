@@ -1,7 +1,9 @@
 internal import CRdkafka
 
-// The values that a `KafkaProducer` takes and returns: the records to append, and the offsets that they got.
-// `KafkaDeliveries` builds these offsets from librdkafka's delivery reports, which come one record at a time.
+// Whoever appends records to Kafka must learn at which offsets they landed, and whether any failed. The client library
+// librdkafka reports this later, one record at a time. `KafkaDeliveries` collects these reports for a `KafkaProducer`.
+// The file also has the values that the producer takes and returns: the records to append (`KafkaAppend`), and the
+// offsets that they got (`KafkaAppendOffsets`).
 
 /// Records for a topic of Kafka.
 package struct KafkaAppend: Sendable {
@@ -52,7 +54,8 @@ package struct KafkaAppendOffsets: Sendable, Equatable {
     package var runs: [OffsetRun] = []
     /// The last record's time, in microseconds since 1970.
     package var time: Int64 = 0
-    /// The offset of each record whose time differs from the one before, and that time. Empty unless the brokers have set the times.
+    /// The offset of each record whose time differs from the one before, and that time. Empty unless the brokers have
+    /// set the times.
     var times: [Int64: Int64] = [:]
 
     package var first: Int64 { runs.first?.offset ?? 0 }

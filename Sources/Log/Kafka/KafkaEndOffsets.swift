@@ -1,9 +1,11 @@
-/// Tracks the end offsets of tables' partitions, so that a log in Kafka need not ask the brokers for them before each
-/// epoch. It is a value without I/O.
+/// Dataprism processes its log in steps, called *epochs*. Before each epoch, the node that begins the epochs must know
+/// where the partitions end. For a log in Kafka, asking the brokers each time would add a round trip. So this value,
+/// which does no I/O, derives the ends from this process's own commits where that is safe.
 ///
-/// A transaction of this process moves the ends if its records follow them without a gap: then no undecided record lies
-/// below, and no other append is cut. Any other news is a *doubt*, after which the driver asks the brokers. See
-/// docs/decisions/0107-topic-to-topic.md.
+/// A transaction of this process moves the ends if its records follow them without a gap: then no record of an open
+/// transaction lies below, and no other append is split. The one gap allowed is the *marker* with which Kafka ended the
+/// same producer's previous transaction, which takes an offset. Any other news is a *doubt*, after which
+/// ``take(since:)`` returns no ends and the caller asks the brokers. See docs/decisions/0107-topic-to-topic.md.
 package struct KafkaEndOffsets {
     private struct Commit {
         let producer: String
@@ -13,17 +15,18 @@ package struct KafkaEndOffsets {
     }
 
     package private(set) var ends: [TopicPartition: Int64] = [:]
-    /// Whether the brokers were seen to end transactions with a marker, which takes an offset. Not every kind of broker does.
+    /// Whether the brokers were seen to end transactions with a marker, which takes an offset. Not every kind of broker
+    /// does.
     package var hasMarkers: Bool = false
     var hasSeenEpoch: Bool = false
     private var commits: [TopicPartition: Commit] = [:]
     /// Where this process's first commit to each partition has ended.
     private var firstEnds: [TopicPartition: Int64] = [:]
-    /// The ends that have moved since the last mark. nil until a mark is given out.
+    /// The ends that have moved since the last call of ``take(since:)``. nil before the first call.
     private var moved: [TopicPartition: Int64]?
     /// The ends of ordered appends that ``ends`` has not reached. No later ordered append may overtake them.
     private var unreached: [TopicPartition: Int64] = [:]
-    /// A counter that grows with each doubt and each mark.
+    /// A counter that grows with each doubt and each call of ``take(since:)``.
     private var version: Int = 1
 
     /// How long a commit counts as recent. The brokers confirm a commit before its partitions show it, and the next
@@ -48,7 +51,8 @@ package struct KafkaEndOffsets {
         doubt()
     }
 
-    /// Takes what a read has found from an offset on. A gap right behind a commit shows that there are markers.
+    /// Inspects the batches that a read from `offset` has returned. A gap of one offset right after a commit of this
+    /// process shows that the brokers write markers.
     package mutating func note(_ batches: [RecordBatch], of partition: TopicPartition, from offset: Int64) {
         guard !hasMarkers else { return }
         hasMarkers = zip([offset] + batches.map(\.end), batches).contains { end, next in
@@ -56,7 +60,7 @@ package struct KafkaEndOffsets {
         }
     }
 
-    /// Takes an end that cuts no append, from the brokers or from an epoch.
+    /// Records an end that the brokers or an epoch have reported. The end must not split an append.
     package mutating func learn(_ end: Int64, of partition: TopicPartition) {
         guard end > ends[partition] ?? -1 else { return }
         ends[partition] = end
@@ -72,7 +76,8 @@ package struct KafkaEndOffsets {
         return last.end
     }
 
-    /// Takes all records of an atomic append, in order. Returns the offsets before them that are known to be markers.
+    /// Records a committed atomic append of this process, given all its runs of offsets in order. Returns the offsets
+    /// before the runs that are known to be markers.
     ///
     /// - Parameter isOrdered: whether the append has a ``PartitionAppend/orderedAt``.
     package mutating func commit(

@@ -1,11 +1,13 @@
 internal import CXXHash
 
-/// An index of the idempotency keys that are in use in a log in Kafka, built from the topic `_dataprism.answers`. A
-/// client sends such a key so that a repeated append is stored only once.
+/// A client that may repeat a request sends an *idempotency key* with it, so that its records are stored only once.
+/// When the log is in Kafka, the keys in use are recorded in the topic `_dataprism.answers`. This type is the in-memory
+/// index of that topic, and defines the format of its records.
 ///
-/// An append with a key first writes a *claim* and at last its *answer*, both in its own transaction. If two appends
-/// use one key, the one whose claim has the smaller offset continues. The other gives up and checks what became of the
-/// first. Both must see undecided claims, so the topic is read including open transactions.
+/// An append with a key first writes a *claim* of the key, and last its *answer* (the response for the client), both
+/// within the append's transaction. If two appends use one key, the one whose claim has the smaller offset continues.
+/// The other gives up and checks what became of the first. Both must see uncommitted claims, so the topic is read
+/// including open transactions.
 struct KafkaKeys: Sendable {
     struct Key: Hashable, Sendable {
         private let low: UInt64

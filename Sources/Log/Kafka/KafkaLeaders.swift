@@ -20,8 +20,8 @@ package struct KafkaTopicState: Sendable, Equatable {
     }
 }
 
-/// A broker that has lost the lead of a partition may not know it. Its successor is one of the replicas that the broker
-/// takes to be in sync. So the broker still leads if all these replicas say so.
+/// A broker that has lost the lead of a partition may not know it yet. Its successor is one of the replicas that the
+/// broker takes to be in sync. So the broker still leads if all these replicas name it as the leader.
 extension KafkaConsumer {
     /// Returns the ends of partitions. An end below what the partition has `reached` before is returned only after its
     /// leader is confirmed.

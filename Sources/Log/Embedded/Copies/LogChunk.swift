@@ -1,8 +1,10 @@
 import Binary
 internal import CXXHash
 
-// The units in which an embedded log is backed up and copied. A `LogChunk` holds encoded rows of the log's SQLite
-// tables, and a `LogSpan` says which records such a chunk covers.
+// A backup of the embedded log (the SQLite database that stores all records) is taken piece by piece while the log is
+// in use. This file defines the pieces. A `LogChunk` holds encoded rows of the log's SQLite tables, and can check them
+// for damage. A `LogSpan` says which records such a chunk covers. Besides records, the log keeps *answers*: the
+// responses to requests with an idempotency key, which a client gets again if it repeats its request.
 
 /// A range of consecutive records of one partition, or of the stored answers to idempotent appends. This is a stored
 /// format.

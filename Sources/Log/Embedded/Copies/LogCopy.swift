@@ -1,10 +1,14 @@
 import Glibc
 
-/// Builds a complete embedded log from the ``LogChunk``s of another log, with the same identity. The copy appears in
-/// its folder only when it is published, so no node can start on a partial copy.
+/// Builds a new embedded log (the SQLite database that stores all records), as when a backup is restored. The caller
+/// adds the ``LogChunk``s, which hold the rows of the original log, and then calls ``publish(_:)``. The file gets its
+/// final name only then, so no node can start on a partial copy. The copy has the same identity as the original.
+///
+/// The extension at the end describes a fresh log whose partitions begin at given offsets. It serves to start a new log
+/// from a snapshot.
 package final class LogCopy {
-    /// The prefix of Dataprism's own topics. These are trimmed while a node runs, but they are small, so a copy takes
-    /// them all at one moment.
+    /// The prefix of the names of Dataprism's internal topics. Their old records are deleted while a node runs, but
+    /// they are small, so a backup takes them all at one moment.
     static let ownPrefix = "_dataprism."
 
     package let directory: String

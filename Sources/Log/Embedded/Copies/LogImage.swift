@@ -1,10 +1,15 @@
-/// An embedded log at one moment, without users' records. It fixes the moment that a backup or a copy shows. Records
-/// never change, so users' records can be copied before or after that moment.
+/// A backup of the embedded log (the SQLite database that stores all records) must show one consistent moment, although
+/// copying takes long and nodes keep writing. An *image* fixes that moment. It holds the small, changing part of the
+/// log, its *head*: the topics, the first and last offsets of their partitions, and Dataprism's internal records.
+/// Users' records never change, so they can be copied before or after that moment.
+///
+/// This type decodes a head, and works out which ranges of records (``LogSpan``s) a backup still lacks.
 package struct LogImage: Sendable {
     /// Topics, offsets, writers, and all records of Dataprism's own topics.
     package let head: LogChunk
     package private(set) var outline = LogOutline()
-    /// The records and answers that the head leaves out.
+    /// The ranges of users' records, and of the stored answers to idempotent appends. The head leaves their contents
+    /// out.
     private(set) var spans: [LogSpan] = []
     /// The log's identity, or 0 if it has none yet.
     private(set) var identityNumber: Int64 = 0

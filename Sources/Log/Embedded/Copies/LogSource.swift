@@ -1,8 +1,10 @@
-/// Reads an embedded log for a copy, while nodes append to it and delete from it.
+/// Reads an embedded log (the SQLite database that stores all records) for a backup or another copy, while nodes append
+/// to the log and delete from it.
 ///
-/// A copy is made in rounds. Each round takes a ``LogImage`` (a *cut*), and copies the records of that image that the
-/// copy still lacks. If records are deleted before they are copied, the next image no longer has them. So no node has
-/// to wait for a copy, and each round is shorter than the last.
+/// The caller copies in rounds. Each round begins with ``cut()``, which returns a ``LogImage``: the offsets that each
+/// partition has at that moment. The caller then fetches the ranges of records (*spans*) that the copy still lacks with
+/// ``take(from:of:)``. If records are deleted before they are copied, the next round's image no longer has them. So no
+/// node has to wait for the copy, and each round is shorter than the last.
 package final class LogSource {
     private let scan: LogScan
 
@@ -37,7 +39,7 @@ package final class LogSource {
         return try LogImage(head: head)
     }
 
-    /// Whether an earlier copy of the span has this log's records.
+    /// Whether a span that was copied earlier came from this log, judging by the fingerprint of its last row.
     package func matches(_ span: LogSpan) throws(LogError) -> Bool { try seal(of: span) == span.seal }
 
     /// Reads the first chunk of `rest`, a span of the image, and shortens `rest`. Returns nil if some of its records
