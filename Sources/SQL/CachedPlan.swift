@@ -1,10 +1,13 @@
 package import Dataflow
 internal import Synchronization
 
-/// Keeps the plan of a prepared statement between its runs, so that the statement is not bound again for each run.
+/// A client prepares a statement once and runs it many times. This class keeps the compiled plan between the runs, so
+/// that the statement is not bound (resolved and planned) again each time. The plan is valid only as long as two things
+/// stay the same: the session's *generation*, a number that changes with anything that a plan depends on, and the
+/// parameter values that the planner used as constants.
 ///
-/// The entry records the session's generation and the parameter values that the planner used as constants. The plan is
-/// valid only as long as these stay the same.
+/// The extensions below are further helpers for prepared statements. They put values into a kept plan, tell which
+/// statements can be planned in advance, and evaluate the arguments of `EXECUTE name(…)`.
 package final class CachedPlan: Sendable {
     package struct Entry: Sendable {
         /// The bound statement, or nil if the statement must be bound with its values for each run.
@@ -84,7 +87,7 @@ extension ParsedStatement {
             text: other.text, position: other.position, syntax: .explain(other.syntax, options), map: other.map)
     }
 
-    /// The statement, so that a table which it creates gets this topic again.
+    /// Returns the statement, changed so that a table which it creates uses `topic` again as its part of the log.
     package func keeping(topic: String?) -> ParsedStatement {
         var statement: ParsedStatement = self
         if case .createTable(var table) = syntax {

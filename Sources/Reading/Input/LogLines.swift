@@ -1,18 +1,21 @@
-/// Recognizes that a file is a program's log, by how its lines begin. ``InputDescription`` then proposes one text
-/// column for each line, instead of mistaking the file for CSV or JSON.
+/// When a user points Dataprism at a file without declaring its columns, ``InputDescription`` guesses the format from a
+/// sample and proposes a table. A program's log, with lines such as `WARN disk low, 3% left`, could be mistaken for CSV
+/// or JSON. This type recognizes such a log by how its lines begin, so that the proposed table holds each line as one
+/// text.
 enum LogLines {
     private typealias Line = Slice<UnsafeRawBufferPointer>
 
     private static let delimiters: [UInt8] = [0x2C, 0x3B, 0x09, 0x7C]
     private static let levels: [String] = ["TRACE", "DEBUG", "INFO", "NOTICE", "WARN", "ERROR", "FATAL", "CRITICAL"]
 
-    /// Whether a text is a log. Lines that begin in another way than the first one may belong to the entry above them.
+    /// Whether log entries fill the text, judged by its first 200 lines. Only lines that begin with the same character
+    /// as the first line count, since other lines may continue the entry above them, as a stack trace does.
     static func fill(_ text: UnsafeRawBufferPointer) -> Bool {
         let lines: [Line] = text.split(maxSplits: 200) { $0 == 0x0A || $0 == 0x0D }.prefix(200).map { $0.prefix(400) }
         guard let first: Line = lines.first, isEntry(first) else { return false }
         let alike: [Line] = lines.filter { $0.first == first.first }
         let entries: Int = alike.count(where: isEntry)
-        // A single one may be the title of a table.
+        // One entry alone proves nothing, because it may be the title above a table.
         return entries >= min(2, lines.count) && entries * 4 > alike.count * 3
     }
 
@@ -48,7 +51,7 @@ enum LogLines {
             || message.contains(0x20) && !message.contains(where: delimiters.contains)
     }
 
-    /// - Parameter shape: a 0 stands for any digit.
+    /// Whether the text begins with the pattern `shape`, in which a 0 stands for any digit.
     private static func has(_ shape: String, at text: Line) -> Bool {
         text.starts(with: shape.utf8) { $1 == 0x30 ? $0 &- 0x30 <= 9 : $0 == $1 }
     }

@@ -1,4 +1,9 @@
-/// Reads numbers as people and spreadsheets write them: with a decimal comma or with separators between thousands.
+/// Input files often hold numbers as people and spreadsheets write them, such as `1.234,56`, `1 234` or `(5)`. This
+/// type rewrites such a text as plain digits with a decimal point, which the ordinary number parser accepts. It also
+/// works out which decimal separator a file uses, and builds the error for a number like `1,234` that could be read in
+/// two ways.
+///
+/// A *mark* here is any separator between digits: the decimal one, or one between thousands.
 enum Numerals {
     enum Reading: Equatable {
         /// Digits with a decimal point.
@@ -75,8 +80,8 @@ enum Numerals {
         return true
     }
 
-    /// Writes a number without separators between thousands, as most are. It keeps its length. Returns false for any
-    /// other text.
+    /// The fast path for the usual number, which has no separators between thousands: copies the text to `target`, with
+    /// a point as its decimal mark. The copy has the same length. Returns false for any other text.
     ///
     /// - Parameter decimal: a point or a comma; 0 if that is unclear.
     @inline(__always)
@@ -127,7 +132,7 @@ enum Numerals {
         }
     }
 
-    /// What the number proves about the decimal mark of its file: a point, a comma or nothing.
+    /// The decimal mark that this number proves for its whole file: a point or a comma. nil if it proves neither.
     static func provenMark(_ text: UnsafeBufferPointer<UInt8>) -> UInt8? {
         guard case .plain(let plain) = read(text, decimal: nil) else { return nil }
         let mark = text.last { $0 == 0x2E || $0 == 0x2C }

@@ -1,7 +1,9 @@
 internal import Glibc
 
-/// Finds where the records of a text begin and end. By itself it splits the text into lines, and formats extend it with
-/// their own rules.
+/// Input from a file or a request arrives as a buffer of bytes, which must be cut into records before they can be
+/// decoded, and which may end in the middle of a record. This type finds where each record begins and ends. This file
+/// has the simplest rule, one record for each line, and detects which byte ends a line. Formats whose records can span
+/// lines add their rules in extensions.
 package struct RecordCutter: Sendable {
     let lineEnd: UInt8
     /// A longer record means that a quote or a bracket was not closed, so it is cut at a line end.
@@ -41,7 +43,8 @@ package struct RecordCutter: Sendable {
         return Chunk(record: UnsafeRawBufferPointer(rebasing: text[start..<stop]), end: min(end + 1, text.count))
     }
 
-    /// A carriage return if lines end with that alone. Quoted fields of such a text may still have line feeds.
+    /// Guesses from a sample which byte ends the lines: a carriage return if lines end with that alone, and otherwise a
+    /// line feed. A text of the first kind may still have line feeds inside quoted fields.
     static func lineEnd(of sample: UnsafeRawBufferPointer, isWhole: Bool) -> UInt8 {
         let line = sample.prefix { $0 != 0x0A }
         guard let first = line.firstIndex(of: 0x0D) else { return 0x0A }

@@ -1,7 +1,9 @@
-/// Stores a record in the log that was refused before it was appended, so that it becomes a dead letter at its offset
-/// like any other bad record.
+/// Some bad input records are detected before they are appended to the log, which is Dataprism's durable store of all
+/// records. Such a record should still become a *dead letter* (a rejected record that users can query, with the reason)
+/// at its own offset, like records that fail later, when the log is decoded. So it is appended in a wrapper that
+/// carries the reason. This type writes that wrapper with `append`, and recognizes it again with `init`.
 ///
-/// The log holds a zero byte, the reason, a zero byte, and the record as it came. No other record begins with a zero
+/// The wrapper is a zero byte, the reason, a zero byte, and the record as it came. No other record begins with a zero
 /// byte, since text contains none.
 package struct RefusedRecord {
     package let message: String

@@ -1,6 +1,7 @@
-/// Parses a date as people write it, and rewrites it in ISO form. The date has two numbers of one or two digits and a
-/// year, such as 5.1.2026, 05/01/2026 or 1-31-26, or the English name of its month, such as 5-Jan-2026 or January 5,
-/// 2026.
+/// Input files often hold dates as people write them: all in numbers, such as 5.1.2026, 05/01/2026 or 1-31-26, or with
+/// the English name of the month, such as 5-Jan-2026 or January 5, 2026. This type parses such a date and rewrites it
+/// as `YYYY-MM-DD`, which the ordinary date parser accepts. It also tells whether the date proves that its file puts
+/// the day or the month first, as 31/01/2026 does.
 struct SpelledDate {
     /// If the month has a name, the first number is the day.
     private var first = 0
@@ -14,8 +15,9 @@ struct SpelledDate {
     /// The text behind the date, which may be a time.
     private let rest: Slice<UnsafeBufferPointer<UInt8>>
 
-    /// nil if the text does not begin with such a date.
-    /// - Parameter takesHourForYear: as tables do whose rules are older than ``ReadingRules/origins``.
+    /// Returns nil if the text does not begin with such a date.
+    /// - Parameter takesHourForYear: whether the 10 in `Mar 17 10:20` is read as a year. Tables whose reading rules are
+    ///   older than ``ReadingRules/origins`` do so.
     init?(_ text: UnsafeBufferPointer<UInt8>, takesHourForYear: Bool = false) {
         var scanner = Scanner(text)
         if let month = scanner.month() {

@@ -1,5 +1,7 @@
-// Guesses a column's SQL type from sample values, so that `InputDescription` can propose a table for a file. It avoids
-// types that would change a value, as a number would change the code `008`.
+// When a user has a file but no table for it, `InputDescription` proposes a `CREATE TABLE` from a sample of the
+// records. This file guesses each column's SQL type from the column's name and sample values. It avoids types that
+// would change a value, as a number would turn the code `008` into 8. It can also check a further value against a
+// guess, and name a safer type.
 
 /// The text of one value of a record.
 struct FieldText {
@@ -112,7 +114,7 @@ enum ValueGuess {
 
     private static func isDate(_ value: FieldText) -> Bool {
         guard value.bytes.count >= 8 else { return false }
-        // 18.00.00 is spelled like one.
+        // A time of day such as 18.00.00 is spelled like a date, so the value must also parse as a valid date.
         let type: DataType = value.bytes.contains(0x3A) ? .timestamptz : .date
         let isSpelled =
             value.bytes.withUnsafeBufferPointer { SpelledDate($0) != nil }

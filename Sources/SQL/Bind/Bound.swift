@@ -1,6 +1,11 @@
 internal import Dataflow
 internal import Synchronization
 
+// The binder turns parsed SQL into typed expressions for a query plan. In `price > '10'` it must find the type of
+// `price`, and then read the quoted literal as that type. This file has the two basic tools for that work: `Bound`, an
+// expression with what is known of its type, and `Coercion`, which applies PostgreSQL's rules for casts, for literals,
+// and for the common type of several operands.
+
 /// An expression after binding, which means that its names are resolved. It has a type, unless it is a quoted string or
 /// a NULL: as in PostgreSQL, such a literal stays untyped until ``Coercion`` gives it the type that its context needs.
 struct Bound {
@@ -30,7 +35,8 @@ struct Bound {
 
 /// Converts between types as PostgreSQL does.
 enum Coercion {
-    /// How the constants of the view that is being inlined are read.
+    /// While a view's stored SQL is bound as a part of another query, the time zone and date order in which the view's
+    /// literals are read.
     @TaskLocal static var literalStyle: TextStyle?
 
     /// Whether a value of one type can be converted to another implicitly. nil stands for an unknown literal.

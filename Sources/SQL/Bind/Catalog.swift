@@ -1,32 +1,38 @@
 package import Dataflow
 
-/// The context in which one statement is bound: the cluster's definitions (`CatalogState`), the rights and the search
-/// path of the client, and the options that steer the compiler. The binder looks up every name through it.
+/// To compile a SQL statement, the binder must look up the tables, views and functions that it names, and know what the
+/// client may do with them. A `Catalog` is that context for one statement. It holds the cluster's definitions
+/// (`CatalogState`), the client's rights and search path, and options that steer the compiler.
+///
+/// Many of the options serve a *release*, which is a deployed change of the pipeline's SQL. A release builds a new
+/// *version* of each changed table or view beside the old one, and then switches to it. A *relation* is a table, a view
+/// or a sink, and a *replay* computes a view again from the stored records.
 @dynamicMemberLookup
 package struct Catalog: CatalogView, Equatable {
     @Indirect package var state: CatalogState
     /// Returns statistics about a relation's rows, if any are known.
     package var statistics: (@Sendable (RelationID) -> RowStatistics?)?
-    /// Whether a new version only gets a new plan.
+    /// Whether the new version of a view is only planned again, with its definition unchanged.
     package var replans: Bool = false
 
     /// Returns why the client may not use a relation in the given way, or nil if it may. The function itself is nil if
     /// the client may do everything.
     package var refusal: (@Sendable (Use, RelationID) -> String?)?
-    /// What that client's queries may read of a relation that it may not read whole. nil if there is no such part.
+    /// Returns the part of a relation that the client's queries may read, if the client may not read all of it. The
+    /// result is nil if there is no such part.
     package var restriction: (@Sendable (RelationID) -> Restriction?)?
-    /// The rows that policies allow in that client's writes. nil for all.
+    /// Returns the rows that policies allow in the client's writes, or nil if all rows are allowed.
     package var writeRestriction: (@Sendable (RelationID, Restriction.Write) -> Restriction?)?
 
-    /// The relations and functions of the node itself.
+    /// The built-in relations and functions that the node provides itself, such as PostgreSQL's system catalog.
     package var system: SystemObjects = SystemObjects()
 
     /// The schemas in which names are looked up.
     package var searchPath: [String] = [Namespace.standard]
-    /// Whether a new table leaves out the records of a former one.
+    /// Whether a new table starts empty, and ignores the records that a former table has left in the log.
     package var emptiesNewTables: Bool = false
-    /// Whether a file is checked without its node, which may have these tables from an earlier release. The rules that
-    /// hold only for new tables are then left to the node.
+    /// Whether a file of SQL is checked without asking a running node. The node may already have the file's tables from
+    /// an earlier release, so the rules that hold only for new tables are left for the node to check.
     package var mayLackStoredTables: Bool = false
 
     /// The relation of which a new version is compiled.
@@ -37,15 +43,17 @@ package struct Catalog: CatalogView, Equatable {
     package var keepsPlugins: Bool = false
     /// How the columns of a table's new version come from the old ones. nil to find that out from their names.
     package var columnChanges: ColumnChanges?
-    /// The new names of columns, as far as the user has said them. An empty one stands for a drop.
+    /// The new names of columns by their old names, as far as the user has stated them. An empty name means that the
+    /// column is dropped.
     package var columnDispositions: [String: String] = [:]
     /// See ``ReleaseDraft/refilledColumns``.
     package var refilledColumns: Set<String> = []
     /// Set if the view that is being compiled has starts. See ``Relation/starts``.
     @Indirect var startOrder: StartOrder?
-    /// Whether a new version takes all state of the former one that it can, and not only what no replay gives again.
+    /// Whether a new version takes over as much of the old version's operator state as it can. Otherwise it takes only
+    /// the state that a replay could not rebuild.
     package var keepsState: Bool = false
-    /// What a new view may share with others.
+    /// Which operators a new view may share with existing views.
     package var sharing: Sharing = .ordinary
 
     package enum Sharing: Sendable {
@@ -58,11 +66,13 @@ package struct Catalog: CatalogView, Equatable {
     }
 
     package var isLogInKafka: Bool = false
-    /// Whether a node of a release before 0.7.0 is a member. Changes must then store only what that node can read.
+    /// Whether a member of the cluster runs a software version before 0.7.0. Changes must then store only what that
+    /// node can read.
     package var hasFormerNodes: Bool = false
-    /// Whether the statement runs with `as_of`.
+    /// Whether the statement reads the data as of an earlier point, with the setting `as_of`.
     package var readsPast: Bool = false
-    /// Answers of recorded functions that the present query has got.
+    /// The answers that the present query has already got from recorded functions, which call a model or a service and
+    /// keep its answers in the log.
     package var answers: [RelationID: [(arguments: [Datum], result: Datum)]] = [:]
 
     package enum Use: Sendable { case see, read, readDeadLetters, write, call, history }
@@ -103,14 +113,14 @@ package struct Catalog: CatalogView, Equatable {
         for schema in path ?? searchPath {
             if let found: Relation = self[named: Namespace.fullName(name, in: schema)] { return found }
         }
-        // Routes and commands give a full name as one text.
+        // HTTP routes and commands pass `schema.name` as one text.
         return name.utf8.contains(UInt8(ascii: ".")) ? self[named: name] : nil
     }
 
     /// The index with this name. Without a schema, it is looked up along the ``searchPath``.
     package func index(_ name: String, in schema: String?) -> (relation: Relation, index: RelationIndex)? {
         for schema in schema.map({ [$0] }) ?? searchPath {
-            // Earlier releases have stored names that can only be typed in their shortened form.
+            // Earlier software versions stored names so long that they can only be typed in their shortened form.
             let mayBeCut: Bool = DerivedName.mayBeCut(name)
             for relation in relations(with: mayBeCut ? .indexes : .index(name)) where relation.schemaName == schema {
                 if let index: RelationIndex = relation.indexes?.first(where: {

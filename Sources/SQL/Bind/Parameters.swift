@@ -1,24 +1,27 @@
 package import Dataflow
 internal import Synchronization
 
-/// Tracks the parameters (`$1` and so on) of a prepared statement while it is bound. It deduces their types, and notes
-/// whether the plan depends on their values, so that a plan can be reused.
+/// A client prepares a statement such as `SELECT … WHERE id = $1` once, and runs it with many values. This class tracks
+/// the parameters while the statement is compiled. It deduces their types, and notes whether the plan depends on their
+/// values, so that the plan can be cached and reused. The extensions at the end put the values into a finished plan.
 ///
 /// A parameter stays in the plan as a call without operands, so the plan serves all values. Only where the planner
-/// needs a constant, as after the LIMIT of a sub-query, is the value used. The plan then holds as long as that
-/// parameter has this value.
+/// needs a constant, as after the LIMIT of a sub-query, is the value used. That parameter is then *fixed*: the plan is
+/// valid only while the parameter has this value. Session values that row-level security policies read, such as
+/// `current_user`, can become further parameters, so that one plan serves all users.
 package final class Parameters: Sendable {
     @TaskLocal static var current: Parameters?
 
     private struct State {
         var types: [ColumnSchema?]
-        /// The uses that have no type yet, by their place.
+        /// The uses of parameters that have no type yet: each parameter's index, by the use's location in the text.
         var open: [Int: Int] = [:]
         var used: Set<Int> = []
         var fixed: [Int: Datum] = [:]
         var isExact: Bool = true
         var hasMixedTypes: Bool = false
-        /// What policies have asked of the session, with its present values. nil if they get literals.
+        /// The session values that policies read, with their present values. nil if such values go into the plan as
+        /// literals.
         var session: [(argument: SessionArgument, value: Datum)]?
         var readsRoles: Bool = false
         var page = PageParameters()
@@ -30,19 +33,20 @@ package final class Parameters: Sendable {
     /// Whether all values are put in at once, which makes a plan for one run.
     private let areLiterals: Bool
 
-    /// A type that is nil is taken from the parameter's place.
+    /// A nil in `types` means that the type is deduced from where the parameter is used.
     package init(_ types: [ColumnSchema?], values: [Datum]? = nil, areLiterals: Bool = false) {
         state = Mutex(State(types: types))
         (self.values, self.areLiterals) = (values, areLiterals)
     }
 
-    /// The same, but what policies ask of the session becomes further parameters, so that the plan serves all users.
+    /// Like the other initializer, but session values that policies read become further parameters, so that the plan
+    /// serves all users.
     package convenience init(forAllSessions types: [ColumnSchema?], values: [Datum]?) {
         self.init(types, values: values)
         state.withLock { $0.session = [] }
     }
 
-    /// These further parameters, in the order of their numbers.
+    /// The session values that became further parameters, in the order of their numbers.
     package var sessionArguments: [SessionArgument] { state.withLock { $0.session?.map(\.argument) ?? [] } }
 
     /// Whether the plan has the names of the user's roles in it.
@@ -51,7 +55,8 @@ package final class Parameters: Sendable {
     /// The parameters that stand for the query's own LIMIT and OFFSET. The plan has 1 for these.
     package var page: PageParameters { state.withLock { $0.page } }
 
-    /// Notes a count of the query's own LIMIT or OFFSET. Returns false if the plan must have its value.
+    /// Notes that a parameter is the count of the query's own LIMIT or OFFSET. Returns false if the count cannot stay a
+    /// parameter, so that the plan must contain its value.
     func takesAsArgument(_ count: Expression, isOffset: Bool) -> Bool {
         state.withLock { state in
             guard state.session != nil, let index: Int = count.unwidened.parameterIndex, index < state.types.count
@@ -80,8 +85,8 @@ package final class Parameters: Sendable {
 
     func noteRoles() { state.withLock { $0.readsRoles = true } }
 
-    /// Whether a plan that depends on the ``fixed`` values holds for these. They are compared by their bytes, because
-    /// `==` takes some texts and numbers for others.
+    /// Whether a plan that depends on the ``fixed`` values is valid for `values`. The bytes are compared, because `==`
+    /// treats some different texts and numbers as equal.
     package static func values(_ values: [Datum], have fixed: [Int: Datum]) -> Bool {
         fixed.allSatisfy { index, known in
             if known.isNull || values[index].isNull { return known.isNull && values[index].isNull }

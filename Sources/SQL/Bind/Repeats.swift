@@ -1,14 +1,16 @@
 internal import Dataflow
 internal import Synchronization
 
-/// Limits how much text of one statement is bound more than once, as happens in comparisons of rows. Nesting such
-/// constructs multiplies the work, so a short statement could otherwise take very long. It also limits how much the
-/// statement's literals grow in total.
+/// Protects the SQL compiler from short statements that take very long to compile. Some constructs are rewritten so
+/// that an operand is compiled several times: `(a, b) < (c, d)` becomes `a < c OR (a = c AND b < d)`. Nesting such
+/// constructs multiplies the work. This class is one statement's budget for the expressions compiled inside them, and
+/// fails the statement when the budget is used up. It also limits how much larger than their texts the statement's
+/// literals may become in total once they are parsed.
 final class Repeats: Sendable {
     @TaskLocal static var current: Repeats?
     /// How many expressions may still be bound inside such constructs.
     private let left: Atomic<Int>
-    /// How many of them are open.
+    /// How many such constructs enclose the expression that is being bound.
     private let depth = Atomic<Int>(0)
     let literals = Mutex(SeriesGrowth())
 

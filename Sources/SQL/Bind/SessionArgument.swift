@@ -1,7 +1,11 @@
 package import Dataflow
 
-/// A value that a cached plan takes from the session for each run, such as the user or the clock, as it takes `$1` from
-/// the client. Turning these values into parameters lets one plan serve all sessions.
+/// Dataprism caches compiled queries, but a plan that contains `current_user` or `now()` as a constant could serve only
+/// one session or one moment. So such values become extra parameters, filled in for each run like the client's `$1`.
+/// This enum says which value such a parameter stands for. A *policy* is the condition of a row-level security rule.
+///
+/// The `QueryPlan` extension below puts these parameters into a plan. It also strips the constants from a plan so that
+/// the plans of different clients can be compared, and recognizes queries that only call `set_config`.
 package enum SessionArgument: Hashable, Sendable {
     /// `current_user` and `session_user` in a policy.
     case user, login
@@ -18,7 +22,7 @@ extension QueryPlan {
     /// The plan with a parameter in the place of the clock and of each call that only asks about the session.
     ///
     /// - Parameters:
-    ///   - arguments: those that it has already. It adds the new ones.
+    ///   - arguments: the session arguments that the plan has already. The new ones are appended.
     ///   - count: how many parameters come before all these.
     package func withSessionArguments(_ arguments: inout [SessionArgument], after count: Int) -> QueryPlan {
         // A query that changes settings may also read the new values.
@@ -33,7 +37,8 @@ extension QueryPlan {
                 }
             }
         }
-        // A scan of a system table or a call that is left still keeps the plan from becoming a program.
+        // The flag can be cleared: any remaining scan of a system table or system call still keeps the plan from being
+        // compiled into a reusable program.
         plan.readsSystem = nil
         return plan
     }

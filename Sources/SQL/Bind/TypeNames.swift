@@ -97,7 +97,7 @@ enum TypeNames {
         let search: TypeModifier? = ["tsvector": .searchVector, "tsquery": .searchQuery, "inet": .inet, "cidr": .cidr][
             syntax.name]
         let name: NameSyntax = try NameSyntax(parts: parts, location: syntax.location)
-        // Enums of earlier releases may be named like an address.
+        // Earlier software versions let a user name an enum `inet` or `cidr`, so such an enum takes precedence.
         guard
             let own: TypeModifier = (search?.isAddress == false ? nil : enums(name).map(TypeModifier.enumeration))
                 ?? search

@@ -1,8 +1,9 @@
 package import Dataflow
 
-// Parses and prints the SQL names of *upstream types*: types of a source database that Dataprism holds as text. They
-// are written as `upstream_type('money')`, `upstream_enum('severity', 'low', 'high')` or `mysql_enum('small',
-// 'large')`.
+// When Dataprism follows a table of another database, some columns have types that it lacks and holds as text:
+// *upstream types*. The table's SQL definition still records the real type, so that comparisons can respect it. This
+// file parses and prints the notation for that: `upstream_type('money')`, `upstream_enum('severity', 'low', 'high')` or
+// `mysql_enum('small', 'large')`.
 
 extension UpstreamType {
     /// nil if the syntax names another type.
@@ -29,6 +30,6 @@ extension UpstreamType {
 }
 
 extension ColumnSchema {
-    /// Its type as the definition of a source names it, if the column was found on the source's other side.
+    /// The type as it is written in a source's definition, for a column that was discovered in the external system.
     package var foundType: String { modifier?.isFoundInDatabases == true ? declaredType : typeName }
 }

@@ -1,7 +1,9 @@
 package import Dataflow
 
-// Turns the COMMENT and CREATE INDEX statements of a pipeline file, its *additions*, into operations on the catalog.
-// The same file is released again and again, so an addition that exists already must change nothing.
+// Users keep their tables and views in a file of SQL, and deploy the whole file again after each edit. Besides the
+// relations' definitions, the file may have COMMENT and CREATE INDEX statements, called its *additions*. Running these
+// again must not fail or create duplicates. So this file turns such a statement into operations on the catalog, and
+// leaves out the operations whose effect the catalog already has.
 
 extension Catalog {
     /// Returns the operations of a COMMENT or CREATE INDEX statement, as if the catalog had no indexes yet.

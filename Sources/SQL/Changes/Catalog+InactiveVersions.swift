@@ -1,8 +1,12 @@
 package import Dataflow
 
-// Manages the inactive versions of a release: the new versions before its switch, and the old ones afterwards. The
-// active versions have the real names, so the inactive ones live in schemas such as `staged` and `previous`. This file
-// names, creates and drops these schemas, and drops the inactive versions when the release ends.
+// A *release* is a deployed change of the pipeline's SQL. It builds new versions of tables and views beside the old
+// ones, switches over, and keeps the old ones for a while to allow a rollback. The versions that are not in use are
+// *inactive*, or "do not serve": the new ones before the switch, and the old ones afterwards. The active versions have
+// the real names, so the inactive ones live in SQL schemas such as `staged` and `previous`.
+//
+// This file names, creates and drops these schemas, keeps users from building on inactive versions, and drops those
+// versions when the release ends.
 
 extension Catalog {
     /// The comment that marks the schemas which releases create and drop.
@@ -62,7 +66,8 @@ extension Catalog {
         }
     }
 
-    /// Whether an open transaction has made some of the versions that follow its old ones.
+    /// Whether a transaction that has not committed yet created some of the versions that replace the release's old
+    /// ones.
     package func isUncommitted(_ release: Release) -> Bool {
         // The first relation of a log has the sequence 0, too.
         let successors: [RelationID?] = release.members.filter { $0.change != .renamed }.flatMap { member in
@@ -71,7 +76,7 @@ extension Catalog {
         return successors.contains { $0.flatMap { self[$0] }?.sequence == 0 }
     }
 
-    /// The change that drops the version of a release that does not serve.
+    /// The operations that end a release: they drop its inactive versions, and shrink its record to a history entry.
     package func ending(_ release: Release, note: String? = nil, failure: Release.Failure? = nil) -> [CatalogOperation]
     {
         let role: InactiveVersion.Role = release.state == .switched ? .previous : .staged

@@ -1,7 +1,8 @@
 package import Dataflow
 
-// Finds the views that use a table's metadata columns. These columns tell where and when a record was appended, so
-// their values change if the table's rows are written to the log again.
+// Each table has the metadata columns `_partition`, `_offset` and `_append_time`, which tell where and when a row's
+// record was appended to the log. If a change writes the table's rows to the log again, these values change, and so do
+// the results of views that use them. This file finds those views.
 
 extension Catalog {
     /// The views that name `_partition`, `_offset` or `_append_time` of a table. Call it on a compiler's thread.

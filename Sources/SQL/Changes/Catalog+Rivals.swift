@@ -1,8 +1,13 @@
 package import Dataflow
 
-// Decides what happens when releases overlap. A release keeps an inactive *other version* of its relations, either to
-// switch to or to roll back to. Releases that touch the same relations are *rivals*: when one takes effect, the others
-// must end, or must build their other versions again.
+// A *release* is a deployed change of the pipeline's SQL. Beside the active (*serving*) version of each relation that
+// it changes, it keeps an inactive *other version*: the new one until it switches, and then the old one, for a
+// rollback. Two releases may touch the same relations, as when two developers each prepare a change of one view. They
+// are then *rivals*: once one takes effect, the other's inactive versions are based on outdated definitions.
+//
+// This file detects such overlaps, and builds the catalog operations and notices by which a rival gives way. Usually
+// the rival ends. If the winning release only recomputes data or follows a source's schema change, the rival's inactive
+// versions are dropped and built again instead.
 
 extension Release {
     /// The version that is inactive, and the one that serves.
@@ -10,8 +15,8 @@ extension Release {
         state == .switched ? (member.old, member.new) : (member.new, member.old)
     }
 
-    /// Whether the release changes no logic, as for an amendment or a whole replay. Its old versions may give their
-    /// state away.
+    /// Whether the release only computes relations again and changes no definition, as after a correction of records.
+    /// Its old versions may then hand their state over.
     package var onlyRebuilds: Bool {
         keep == 0 && members.contains { $0.change == .rebuilt }
             && members.allSatisfy { $0.change == .rebuilt || $0.change == .follows }
@@ -21,7 +26,7 @@ extension Release {
     package var keepsRivals: Bool { onlyRebuilds || terms?.followsSource == true }
 
     /// Whether this release ends without a notice when another release needs its relations. A release that follows a
-    /// source does not, while it keeps the versions from before a loss.
+    /// source's schema change does not, as long as it keeps old versions with data that the change has removed.
     package var yields: Bool { keepsRivals && (state != .switched || keep == 0) }
 
     /// Whether the release switches by itself as soon as it is built, and has not done so yet.

@@ -1,14 +1,19 @@
 package import Dataflow
 
-/// Finds out when a rollback is the only way to get lost data back, so that the user is asked before that way is
-/// closed. After a release has dropped rows or columns, its old versions may be the only copy, because the records that
-/// they were made of are deleted from the log.
+/// A *release* is a deployed change of the pipeline's SQL. After it has switched to the new versions of tables and
+/// views, it keeps the old versions for a while, so that it can be rolled back. If the release dropped rows or columns,
+/// and the log has since deleted the records behind them, those old versions are the only copy of the data.
+///
+/// A later release or a DROP can end the chance to roll back. This extension finds out when that would lose data for
+/// good, and reports it as a ``ReleaseEffect`` that the user must accept first. It also tells whether a release's
+/// missing inactive versions are about to be built again.
 extension Catalog {
     /// The names of the relations whose loss a rollback of this release would undo, and nothing else could.
     package func undoableLosses(of release: Release) -> [String] {
         guard release.state == .switched, release.isKept, release.keep > 0 else { return [] }
         func isGone(_ member: Release.Member) -> Bool { member.new?.id.map { self[$0] == nil } == true }
-        // Such a release is about to end, as when the next statement of its transaction has changed the same table.
+        // If a relation that the release changed is gone, the release is about to end anyway. That happens when the
+        // next statement of its transaction has changed the same table.
         guard !release.members.contains(where: { $0.change != .follows && isGone($0) }) else { return [] }
         let withoutHistory: [String] = release.losses(in: self)
         let accepted: [String] = (release.terms?.accepted ?? []).filter { id in
@@ -25,9 +30,11 @@ extension Catalog {
         }.map(\.name)
     }
 
-    /// The effects on the other releases that could no longer undo their losses, once this one is switched or rolled back.
+    /// The effects on the other releases that could no longer undo their losses, once this one is switched or rolled
+    /// back.
     package func endedUndos(by release: Release) -> [ReleaseEffect] {
-        // An amendment or a replay has its own consent to what it does to views of deleted records.
+        // A release that only recomputes views, after a correction of records or for a replay, asks separately for
+        // consent to lose rows of deleted records.
         guard !release.onlyRebuilds else { return [] }
         return rivals(of: release).compactMap { endOfUndo(of: $0, losing: undoableLosses(of: $0)) }
     }
@@ -56,7 +63,8 @@ extension Catalog {
 
     /// Whether the other version of a release is missing only until its workflow takes the next steps.
     package func isSoonRebuilt(_ release: Release) -> Bool {
-        // The version that is built must have what amendments and erasures are about to do. An erasure with a note may take days.
+        // The rebuilt version must include what running corrections and erasures are about to do. An erasure with a
+        // note may take days.
         release.isKept && release.isOutdated && !releases.erasures.contains { $0.head.note == nil }
             && !releases.jobs.contains { $0.isRunning && $0.overlaps(.release(release), self) }
     }
@@ -68,7 +76,8 @@ extension Release {
         members.filter { member in
             guard let old: Relation = member.old?.id.flatMap({ catalog[$0] }), old.hasShards else { return false }
             let new: Relation? = member.new?.id.flatMap { catalog[$0] }
-            // A view over other views has all their rows, even if it reads their tables to find the rows that have failed.
+            // A view over other views has all their rows, even if it reads their tables to find the rows that have
+            // failed.
             if let new, new.schema == nil, catalog.state.since(new) ?? .min <= old.since ?? .min { return false }
             let since: Int64? = if let new { new.since } else { old.cut?.time ?? catalog.state.since(old) }
             return since ?? .min > old.since ?? .min

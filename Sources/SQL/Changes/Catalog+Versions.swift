@@ -1,8 +1,10 @@
 package import Dataflow
 
-/// Applies a change of a relation to the inactive versions that releases keep of it, so that a switch or a rollback
-/// does not undo the change. The owner, indexes, constraints, limits and the retention belong to the relation, and so
-/// to all its versions.
+/// While a *release* (a deployed change of the pipeline's SQL) is under way, a table or view has two versions: the
+/// active one, and an inactive one to switch or roll back to. If a user now runs CREATE INDEX on the active version,
+/// the switch or the rollback would silently lose the index. So this extension copies such catalog operations to the
+/// inactive versions, adjusted to their columns. That applies to the owning user, indexes, constraints, memory and
+/// freshness limits, and options such as the retention.
 extension Catalog {
     /// The operations, each followed by the same for the other versions of its relation. Grants and comments
     /// follow at the switch.

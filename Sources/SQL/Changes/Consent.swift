@@ -1,16 +1,22 @@
 package import Dataflow
 
-/// The harmful effects of a change, such as lost rows or dropped columns, that a user has agreed to. Every plan,
-/// switch, rollback, single statement and schema change of a source is judged here, so that all of them block the same
-/// effects. See `docs/decisions/0105-effects.md`.
+/// A change of the pipeline's SQL (a *release*) can have harmful effects, such as lost rows or a dropped column. Each
+/// effect has an id like `drop:orders.email`, and blocks the change until the user accepts that id, for example with
+/// `--accept`. A `Consent` is the set of effects that the user has agreed to, and `judge` marks these as accepted. A
+/// statement such as `ALTER TABLE … DROP COLUMN` is itself consent for what it names.
+///
+/// Every plan, switch, rollback, single statement and schema change of a source is judged here, so that all of them
+/// block the same effects. The extensions word the hint for a blocked change, and record the ids that a project's
+/// settings have *spent*, since these count for one release only. See `docs/decisions/0105-effects.md`.
 package struct Consent: Sendable {
     /// The ids of the effects that the user has named, such as `rows:orders`.
     private let accepted: Set<String>
     /// Whether the change is a single statement, whose own words are consent for some effects.
     package let isOfStatement: Bool
 
-    /// A single statement has effects of these kinds only where its words ask for them: it drops, renames or converts what it
-    /// names. As in PostgreSQL, the roles and sinks that read a relation get what the statement gives that relation.
+    /// A single statement has effects of these kinds only where its words ask for them: it drops, renames or converts
+    /// what it names. As in PostgreSQL, the roles and sinks that read a relation get what the statement gives that
+    /// relation.
     private static let kindsThatStatementsName: [String] = [
         "drop:", "rename:", "values:", "retention:", "sink:", "show:",
     ]
@@ -22,8 +28,8 @@ package struct Consent: Sendable {
         self.isOfStatement = isOfStatement
     }
 
-    /// The consent to the next step of a release. A loss that was accepted for the switch is not accepted for the rollback, which
-    /// loses other data under the same id.
+    /// The consent to the next step of a release. A loss that was accepted for the switch is not accepted for the
+    /// rollback, which loses other data under the same id.
     ///
     /// - Parameter accepted: the effects that the user names with this step.
     package init(to release: Release, isRollback: Bool, accepting accepted: [String]) {
@@ -57,7 +63,8 @@ extension Release {
 }
 
 extension Catalog {
-    /// The ids that the settings of a pipeline file have accepted for the release that serves, from whichever folder it came.
+    /// The ids that the settings of a pipeline file have accepted for the release that serves, from whichever folder it
+    /// came.
     package func spentIDs(ofFile stored: String?) -> Set<String> {
         let name: String? = stored.map { PipelineName(stored: $0).name }
         return Set(releases.files.filter { PipelineName(stored: $0.name).name == name }.flatMap { $0.spentIDs ?? [] })

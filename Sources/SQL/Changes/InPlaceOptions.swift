@@ -1,8 +1,12 @@
 package import Dataflow
 
-/// The options of one relation that change without a new version, and the operations that change them.
+/// Changing a table, view or sink normally builds a new version of it and computes its rows again. That is needless for
+/// options that affect no row, such as a view's `memory` or a table's `retention`. This type knows which options of a
+/// relation can change *in place*, detects a new definition that differs only in them, and builds the catalog
+/// operations that set them and update the stored SQL text.
 ///
-/// `ALTER … SET`, a release and its rollback all come here. See `docs/decisions/0124-changes-in-place.md`.
+/// `ALTER … SET`, a release (a deployed change of the pipeline's SQL) and its rollback all come here. See
+/// `docs/decisions/0124-changes-in-place.md`.
 package struct InPlaceOptions {
     private let relation: Relation
     private let catalog: Catalog
@@ -34,7 +38,7 @@ package struct InPlaceOptions {
         case .table(let table):
             let all: [ConnectorOption] = connectors.first { $0.name == table.connector }?.source?.allOptions ?? []
             let names = Set(all.filter { !$0.touchesRows }.map(\.name))
-            // Nodes of the previous release can only be told the options of a stored table.
+            // Nodes that run the previous software version can be told only the options of a stored table.
             if catalog.hasFormerNodes { return table.isExternal ? [] : names.subtracting(Self.timeOptions) }
             return table.judgesRecords ? names : names.subtracting(Self.timeOptions)
         case .materializedView: return catalog.hasFormerNodes ? [] : ViewOptions.inPlace
@@ -47,8 +51,8 @@ package struct InPlaceOptions {
 
     /// The changes that make the relation what a statement defines. nil if the statement also differs in other ways.
     ///
-    /// The statement is compared with the text of the relation, so an option that it leaves as it was keeps what `ALTER` has
-    /// made of it. The parameters are those of ``Relation/isDefined(by:in:style:ignoring:)``.
+    /// The statement is compared with the text of the relation, so an option that it leaves as it was keeps what
+    /// `ALTER` has made of it. The parameters are those of ``Relation/isDefined(by:in:style:ignoring:)``.
     package func changes(to statement: String, in named: Catalog, style: TextStyle?) -> [OptionChange]? {
         guard !catalog.hasFormerNodes, let given = DefinitionSyntax(statement),
             let stored = DefinitionSyntax(relation.statement)
@@ -78,7 +82,8 @@ package struct InPlaceOptions {
 
     /// The operations that give the options these values. The whole definition is checked as a new one would be.
     ///
-    /// - Parameter others: tables that the same change is still to alter. Those of the same topic may differ until then.
+    /// - Parameter others: tables that the same change is still to alter. Those of the same topic may differ until
+    ///   then.
     package func operations(setting values: [OptionValue], before others: [RelationID] = []) throws(SQLError)
         -> [CatalogOperation]
     {
@@ -92,7 +97,7 @@ package struct InPlaceOptions {
                 operations.append(.setDeadLetters(relation.id, areDropped: new.relation.dropsDeadLetters == true))
             }
             if table.eventTime != relation.schema?.eventTime { alteration.eventTime = table.eventTime }
-            // The fold gives the options of an external table to the workers that read it.
+            // The workers that read an external table get its options only through an `alter` operation.
             let isNeeded: Bool = alteration.eventTime != nil || table.isExternal
             return operations + (isNeeded ? [.alter(relation.id, alteration)] : [])
         }
@@ -159,7 +164,8 @@ extension [OptionChange] {
 }
 
 extension DefinitionSyntax {
-    /// The statement with other values in its `WITH (…)`. All else stays as it is written. nil if its options stand elsewhere.
+    /// The statement with other values in its `WITH (…)`. All else stays as it is written. nil if its options stand
+    /// elsewhere.
     func text(setting values: [OptionValue]) -> String? {
         let written: [String: String] = Dictionary(
             values.compactMap { name, value in value.map { (name, "\(name) = \(SQLText.literal($0))") } }

@@ -1,9 +1,11 @@
 package import Dataflow
 
-/// A constraint or a unique index that a release gives to a table that has rows already. It comes with a query that
-/// checks whether the existing rows satisfy it.
+/// A deployed change of the pipeline's SQL (a *release*) may add a constraint or a unique index to a table that has
+/// rows already. Those rows must be checked before the change takes effect. This type finds the constraints that are
+/// new, by comparing each table's old and new version, and pairs each with a query that looks for a violating row. If
+/// the new version may read other rows from the stored records than the old one did, all its constraints count as new.
 package struct NewConstraint: Sendable {
-    /// The versions that serve, of the tables that the check reads.
+    /// The active versions of the tables that the check reads.
     package let tables: [Relation]
     package let check: ReleaseDraft.Check
 
@@ -54,9 +56,10 @@ extension Relation {
         inheritance?.from == old.id && inheritance?.sameColumns != nil && schema?.borders.isEmpty == true
     }
 
-    /// Whether this version of a table may accept records that the `old` one has refused, or read other values from them.
+    /// Whether this version of a table may accept records that the `old` one has refused, or read other values from
+    /// them.
     package func mayHaveOtherRows(than old: Relation) -> Bool {
-        // The constraints that earlier releases have stored for sources are not enforced.
+        // The constraints that earlier software versions stored for sources are not enforced.
         guard let own: TableSchema = schema, let former: TableSchema = old.schema, own.connector == "http" else {
             return false
         }

@@ -1,5 +1,7 @@
-/// The name under which a pipeline file or a project is released. The catalog remembers the relations of each such
-/// name, so that the next release can drop those that the file no longer has.
+/// Users deploy (*release*) their tables and views from a file of SQL or from a project folder, again after each edit.
+/// The catalog remembers which relations came from which file or project, so that the next deployment can drop those
+/// that were removed from it. This type is the name under which they are remembered, and its encoding as one stored
+/// text. It names a file, a project, or a developer's private *copy* of a project in a separate SQL schema.
 package struct PipelineName: Sendable {
     package let name: String
     /// A hash of the folder from which it was released. nil if the client has not told it.

@@ -1,7 +1,8 @@
 package import Dataflow
 
-// Tells whether a table's topic was chosen by the user. The table's schema always has a topic, so only the CREATE
-// statement shows whether that topic was named or is the default.
+// Each table keeps its records in a *topic*, a named part of Dataprism's log. The user may choose it with
+// `WITH (topic = '…')`, and otherwise it is derived from the table's name. The stored `TableSchema` has a topic either
+// way, so code that must know whether the user chose it has to look at the CREATE statement, as this property does.
 
 extension Relation {
     /// Whether its statement has the option `topic`.

@@ -1,7 +1,8 @@
 package import Dataflow
 
-// Carries an index over to another version of its relation, whose columns may have other names or positions. An index
-// belongs to the relation, so it must survive a release.
+// When a user changes the definition of a table or view, Dataprism builds a new version of it and switches over. The
+// user expects the relation's indexes to survive that, but the new version's columns may have other names or positions.
+// This file translates an index from one version's columns to another's.
 
 extension RelationIndex {
     /// Returns this index as it applies to the version `new`, or nil if that version lacks a suitable column.

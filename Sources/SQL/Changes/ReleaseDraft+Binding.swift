@@ -1,7 +1,9 @@
 package import Dataflow
 
-// Compiles and inspects the single statements of a release's draft. Each statement is bound under its own search path
-// and settings, and its errors point into the text that the user has written.
+// A `ReleaseDraft` lists the CREATE statements of a planned change of the pipeline (a *release*) as texts. This file
+// has the helpers with which the planning of a release inspects one such statement, for example to learn what it
+// creates, and compiles it. Each statement is compiled under its own search path, time zone and date style, and the
+// positions in its errors are mapped back into the text that the user wrote.
 
 extension ReleaseDraft.Statement {
     /// The kind of relation that the statement creates, or nil if it creates none.

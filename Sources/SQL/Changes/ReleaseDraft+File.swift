@@ -1,8 +1,10 @@
 package import Dataflow
 
-// Reads SQL text into a `ReleaseDraft`, the list of changes that a release is to make. The text is either a pipeline
-// file, which declares a whole pipeline, or a single CREATE OR REPLACE statement. The file also parses GATE rules,
-// which limit how much a release may change a view's rows.
+// A *release* is a deployed change of the pipeline's SQL, and a `ReleaseDraft` lists what it is to change. This file
+// builds a draft from the SQL that a user submits. That is either a *pipeline file*, which declares all tables, views
+// and sinks, and whose statements are sorted here by kind, or a single CREATE OR REPLACE statement. The file also
+// parses GATE rules, such as `GATE totals CHANGES AT MOST 5 PERCENT`, which block a release whose results differ too
+// much from the present ones.
 
 extension ReleaseDraft {
     /// Reads a pipeline file. `name` is nil for a text that only adds and changes relations.

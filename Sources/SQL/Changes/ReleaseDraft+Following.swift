@@ -1,9 +1,12 @@
 package import Dataflow
 
-/// Drafts the release by which a source's table follows schema changes in the external system, such as a column that
-/// was added to the upstream database.
+/// A *source* is a table that Dataprism fills from an external system. When that system's schema changes, as when a
+/// column is added to a PostgreSQL table, the source must follow. This file turns the detected changes into a
+/// ``ReleaseDraft``, the description of a deployment that builds a new version of the table and of its readers. It also
+/// tells which changes a table still lacks, and which relations depend on a column.
 extension Relation {
-    /// The statement of a source that has found its columns, after these changes. A pipeline file still knows it as its own.
+    /// The CREATE statement after these changes, for a source whose columns were discovered instead of declared. Only
+    /// the column list changes, so the statement still matches the one in the user's pipeline file.
     package func statement(following changes: [SchemaChange]) -> String {
         guard var start: String.Index = statement.firstRange(of: Self.foundMark)?.upperBound else { return statement }
         if statement[start...].hasPrefix(Self.followingMark) {
@@ -104,7 +107,7 @@ extension ColumnSchema {
 }
 
 extension Catalog {
-    /// The names of all that would be wrong or fail without a column of a table.
+    /// The ids of all relations that would be wrong or fail without this column of a table.
     package func users(of column: String, in table: Relation) -> [RelationID] {
         guard let place: Int = table.columns.firstIndex(where: { $0.name == column }) else { return [] }
         let plain: [Relation] = readers(of: table.id).compactMap { entry($0) }.filter {

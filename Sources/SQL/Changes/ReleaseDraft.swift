@@ -1,8 +1,10 @@
 package import Dataflow
 
-/// The changes that a release is to make, before they are compiled. A release builds new versions of relations beside
-/// the active ones, and then switches to them all at once. Pipeline files and statements such as `ALTER TABLE` both
-/// produce a draft. The readers of a changed relation, sinks too, follow without being listed.
+/// A *release* is how Dataprism changes a running pipeline: it builds new versions of tables, views and sinks beside
+/// the active ones (*staging*), and then switches to them all at once. A draft is the request for a release, before
+/// anything is compiled: the CREATE statements, the relations to drop, and options such as how long a rollback stays
+/// possible. Deploying a file of SQL (a *pipeline file*) and statements such as `ALTER TABLE` both produce a draft. The
+/// readers of a changed relation, sinks too, get new versions without being listed.
 package struct ReleaseDraft: StatementAction {
     /// A CREATE statement of a table, a view or a sink.
     package struct Statement: Sendable {
@@ -36,7 +38,7 @@ package struct ReleaseDraft: StatementAction {
 
     /// The checks that run before anything changes.
     package var checks: [Check] = []
-    /// Tables that would misread the rows that their transaction has written so far.
+    /// Tables whose new versions would misread the rows that the open transaction has written to them so far.
     package var rereads: [RelationID] = []
     /// The description of the release in `SHOW RELEASES` and in the audit log. Put no values of rows into it.
     package var source: String
@@ -57,7 +59,8 @@ package struct ReleaseDraft: StatementAction {
     package var operations: [CatalogOperation] = []
     /// Microseconds for which the old versions run on after the switch.
     package var keep: Int64 = 60_000_000
-    /// For an amendment: whether new versions may lack rows of deleted records that the old ones have.
+    /// For a correction of a table's records: whether new versions may lack rows that the old ones computed from
+    /// records which the log has since deleted.
     package var acceptsLoss: Bool = false
     /// For a single statement: the ids of the effects that its session has accepted.
     package var accepted: [String] = []
@@ -76,7 +79,8 @@ package struct ReleaseDraft: StatementAction {
     /// Whether the release needs no staging if it only adds relations.
     package var addsAtOnce: Bool = true
 
-    /// For versions that are built again: their release, and where and how they are inactive.
+    /// If an existing release's inactive versions are built again: its number, and the schema and role of these
+    /// versions.
     package var number: Int?
     package var schema: String?
     package var role: InactiveVersion.Role = .staged
@@ -87,7 +91,8 @@ package struct ReleaseDraft: StatementAction {
     package var lackingColumns: [Int: ParsedStatement] = [:]
     /// The draft's `CREATE SOURCES` and `CREATE SINKS`. Only a node can say which statements they stand for.
     package var families: [any CustomStatement] = []
-    /// By table, the columns that are dropped and not renamed, and those whose old values become NULL if they do not fit.
+    /// By table, the columns that are dropped and not renamed, and those whose old values become NULL if they do not
+    /// fit.
     package var droppedColumns: [RelationID: [String]] = [:]
     package var refilledColumns: [RelationID: Set<String>] = [:]
     /// Further remarks that the release's plan shows to the user.

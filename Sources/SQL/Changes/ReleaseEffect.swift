@@ -1,5 +1,6 @@
-/// One consequence of a release's switch or rollback, such as a dropped column or lost rows. Users see the effects in
-/// the release's plan, and must accept the harmful ones by their ids. See `docs/decisions/0105-effects.md`.
+/// Before a change of the pipeline's SQL (a *release*) takes effect or is rolled back, the user is shown what it will
+/// do. This type is one item of that list, such as a dropped column or lost rows. A harmful effect blocks the change
+/// until the user accepts it by its id. See `docs/decisions/0105-effects.md`.
 package struct ReleaseEffect: Hashable, Sendable, Codable {
     package enum Verdict: String, Sendable, Codable {
         case harmless, accepted, blocked

@@ -1,10 +1,13 @@
 internal import Dataflow
 
-/// Edits a query so that it keeps its meaning while the relations that it reads get other columns.
+/// When a user renames, adds or drops a column of a table, the stored SQL of the views and policies that read the table
+/// must go on meaning the same. This type edits such a query's text. A *read* is one mention of a relation in the
+/// query's FROM clauses.
 ///
-/// Replacing the renamed references is often not enough: a new name may hide an outer column or an alias, `*` and `NATURAL`
-/// follow the columns, and `USING` needs one name on both sides. The editor does not try to foresee such clashes. It makes the
-/// smallest edit, binds the result against the new columns, and takes the next method unless every name resolves as before.
+/// Replacing the renamed references is often not enough: a new name may hide an outer column or an alias, `*` and
+/// `NATURAL` follow the columns, and `USING` needs one name on both sides. The editor does not try to foresee such
+/// clashes. It makes the smallest edit, resolves the result's names against the new columns, and tries the next larger
+/// edit unless every name resolves as before.
 struct ColumnEditor {
     /// The ways to edit a query, from the smallest edit to the largest.
     enum Method: CaseIterable {
@@ -12,7 +15,8 @@ struct ColumnEditor {
         case replacing
         /// Also puts the table's name before each column whose name the change introduces.
         case qualifying
-        /// Leaves the references alone, and gives the columns their former names in FROM: `orders AS orders (id, amount)`.
+        /// Leaves the references alone, and gives the columns their former names in FROM: `orders AS orders (id,
+        /// amount)`.
         case aliasing
         /// Reads the relation through a sub-query that has the former columns. The query then no longer knows its key.
         case wrapping

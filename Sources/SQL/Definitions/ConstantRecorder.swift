@@ -1,9 +1,10 @@
 internal import Dataflow
 internal import Synchronization
 
-/// Finds the constants of a text whose values depend on the time zone or the date style, such as `'2026-01-01'` for a
-/// `timestamptz`. PostgreSQL stores the values of such constants. Definitions are stored as text here, so a text that will
-/// be read under other settings gets them written out, as in `'2026-01-01 00:00:00-05'`.
+/// The value of a SQL constant can depend on the session's time zone or date style, as `'2026-01-01'` does for a
+/// `timestamptz`. Dataprism stores definitions such as CHECK constraints as text, and later parses them under other
+/// settings, which would change that value. So while a definition is compiled, this class records each such constant,
+/// and returns text edits that write it unambiguously, as in `'2026-01-01 00:00:00-05'`.
 final class ConstantRecorder: Sendable {
     @TaskLocal static var current: ConstantRecorder?
 

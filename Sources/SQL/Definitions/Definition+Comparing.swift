@@ -1,8 +1,9 @@
 package import Dataflow
 
-// Compares a stored relation with a CREATE statement. A release (the deployment of a pipeline's statements) uses the
-// comparison to leave unchanged relations alone, however their statements are spelt. The file also gives the statement
-// from which a release builds a stored relation again.
+// Users deploy their whole file of SQL again after each edit (a *release*), and only the tables and views that really
+// changed should be rebuilt. This file decides whether a CREATE statement defines a stored relation as it already is,
+// however the statement is spelt. It compares syntax trees and what their names refer to. The file also gives the
+// statement from which a release builds a stored relation again.
 
 extension Definition {
     /// Whether both definitions have the same syntax tree and options, and refer to the same relations and columns. The
@@ -13,7 +14,8 @@ extension Definition {
 }
 
 extension Relation {
-    /// Whether a statement defines this relation as it is, apart from its name. Releasing that statement is then no change.
+    /// Whether a statement defines this relation as it is, apart from its name. Releasing that statement is then no
+    /// change.
     ///
     /// - Parameters:
     ///   - catalog: has the search path of the statement.
@@ -28,7 +30,8 @@ extension Relation {
         var standard: Catalog = catalog
         standard.searchPath = [Namespace.standard]
         guard case .success(let stored) = Result(catching: { try Definition(of: self, in: standard) }) else {
-            // This catalog lacks something that the relation reads, such as a plug-in, so only the trees can be compared.
+            // This catalog lacks something that the relation reads, such as a plug-in, so only the trees can be
+            // compared.
             return style ?? self.style == self.style
                 && DefinitionSyntax.haveSameTree(statement, statementForRelease(in: standard))
         }
@@ -79,7 +82,8 @@ extension Relation {
         dependencies.allSatisfy { id in
             guard let input: Relation = catalog[id] else { return true }
             guard writtenName(of: id) == input.name else { return false }
-            // A sink has no bindings, and its input may have had another name for a while.
+            // A sink does not record what the name in its statement stood for, and its input may have had another name
+            // for a while.
             guard case .sink(let sink)? = written?.body else { return true }
             return [sink.input, sink.input.ownerOfDeadLetters].contains { $0?.text == input.name }
         }

@@ -1,7 +1,10 @@
 internal import Dataflow
 
-/// Rewrites the statements of views, functions, expectations and alerts when a table that they read gets other columns.
-/// As in PostgreSQL, each reader goes on with the same columns, and its results keep their names.
+/// When a user renames, adds or drops a column of a table, the views, functions, data-quality rules and alerts that
+/// read it must go on working. As in PostgreSQL, each keeps reading the same columns, and its results keep their names.
+/// But Dataprism stores their definitions as SQL text, so that text must be rewritten. This file finds the readers and
+/// produces their new statements, with ``ColumnEditor``. It also tells whether a reader uses a column, and makes the
+/// text edits for a renamed relation.
 extension Relation {
     /// Whether the relation's query depends on the column of a table with this index.
     func uses(column index: Int, of table: Relation, in catalog: Catalog) -> Bool {

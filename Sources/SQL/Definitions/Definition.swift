@@ -1,9 +1,9 @@
 internal import Dataflow
 
-/// A CREATE statement after binding: its tree, what its names stand for, and the settings under which it was read.
-///
-/// The catalog stores only the text and the settings, and this value comes from binding them again. All code that
-/// renames, drops or compares definitions uses this value, and never looks at the words of the text. See
+/// The catalog stores a table, view or sink as the text of its CREATE statement. Code that renames a column, drops one,
+/// or compares two definitions cannot go by the words of that text, because one word can mean different things. It uses
+/// a `Definition` instead: the statement parsed and bound again, which gives its syntax tree, the relation or column
+/// that each name stands for, and the time zone and date style under which it was read. See
 /// `docs/decisions/0122-definitions.md`.
 struct Definition {
     let syntax: DefinitionSyntax

@@ -1,7 +1,9 @@
 package import Dataflow
 
-/// Prints the SQL statements that would create a relation as it is now. The stored statement may be out of date after a
-/// rename or an ALTER, so the printer takes the user's own text and puts in the present names and settings.
+/// Prints the SQL statements that would create a table, view, sink or other relation as it is now, with its indexes and
+/// comments. `SHOW CREATE` needs that, and so does building a new version of the relation. The stored statement may be
+/// out of date after a rename or an ALTER, so the printer takes the user's own text and puts in the present names,
+/// constraints and options.
 struct DefinitionPrinter {
     private let relation: Relation
     private let catalog: Catalog
@@ -201,8 +203,8 @@ struct DefinitionPrinter {
 }
 
 extension SQLText {
-    /// The statements that make the relation again, with its indexes and comments. Each ends with a semicolon. They name
-    /// where secrets are, as the relation does, and never hold one.
+    /// The statements that make the relation again, with its indexes and comments. Each ends with a semicolon. They
+    /// name where secrets are, as the relation does, and never hold one.
     package static func definition(of relation: Relation, in catalog: Catalog) -> String {
         let definition = DefinitionPrinter(relation, catalog)
         let all: [String] = under(relation.definitionStyle(in: catalog), definition.presentStatement)

@@ -1,8 +1,9 @@
 internal import Dataflow
 
-// Binds the operators and functions of the network address types `inet` and `cidr`. Plans hold addresses as text, so
-// ordinary overload resolution cannot tell them from other texts. The binder matches their signatures here, and calls
-// the `NetworkFunctions`.
+// Binds (type-checks and compiles) the operators, functions and casts of the network address types `inet` and `cidr`,
+// as in `ip << '10.0.0.0/8'`. Query plans hold addresses as text, so ordinary overload resolution cannot tell them from
+// other texts. The binder remembers the real type as the value's `ownType`, matches the signatures here, and emits
+// calls of the `NetworkFunctions`. `ofOwnTypes` is the common entry point for addresses, vectors and full-text search.
 
 /// An operator or a function of `inet` and `cidr`. Its first operand is an address.
 private struct AddressSignature {

@@ -1,8 +1,10 @@
 internal import Dataflow
 
-// Binds calls of aggregate functions, with DISTINCT, FILTER, ORDER BY and WITHIN GROUP, and `GROUPING(…)`. Each call is
-// checked and typed as in PostgreSQL, and collected as an `AggregateUse`. In the expression, a `Slot` stands for its
-// result until the query binder adds the operator that groups the rows.
+// In `SELECT sum(price) + 1 … GROUP BY shop`, the sum is computed by a grouping operator, and only the `+ 1` by the
+// expression. This file binds (type-checks and compiles) such calls of aggregate functions, with DISTINCT, FILTER,
+// ORDER BY and WITHIN GROUP, and also `GROUPING(…)`. Each call is checked and typed as in PostgreSQL, and collected as
+// an `AggregateUse`. In the expression, a placeholder (`Slot`) stands for the result until `QueryBinder` adds the
+// grouping operator.
 
 extension ExpressionBinder {
     /// An aggregate call over the rows of the FROM clause.
@@ -17,7 +19,8 @@ extension ExpressionBinder {
         var type: DataType
         /// The type of the final result. For example, a sum of reals is computed as a double.
         var shownAs: DataType?
-        /// The type, such as an enum, whose sort ranks the aggregate takes and gives in place of its values.
+        /// Set for a type, such as an enum, whose values do not sort like their texts. The aggregate then takes and
+        /// returns sort keys (*ranks*), which are converted back to values of this type.
         var ranked: TypeModifier?
         /// The function key, if the aggregate comes from a plug-in.
         var key: String?
@@ -169,7 +172,7 @@ extension ExpressionBinder {
         }
         let isOrderedSet = function == .percentileCont || function == .percentileDisc || function == .mode
         if isOrderedSet != call.isWithinGroup {
-            // The clause is wrong only if the arguments would be right.
+            // A missing or needless WITHIN GROUP is reported only if the number of arguments is right.
             let count = call.arguments.count + call.orderBy.count
             let wanted =
                 isOrderedSet
@@ -212,7 +215,7 @@ extension ExpressionBinder {
         // json_agg writes each row on its own line.
         if call.isOfRows, function == .jsonAgg { use.arguments.append(.literal(.boolean(true), type: .boolean)) }
         var order = try sortUses(call.orderBy)
-        // To find distinct values of an upstream type, their order need not be known.
+        // DISTINCT also works for a column type of a source database whose sort order is unknown here.
         let hasOrder = { (value: Bound) -> Bool in
             value.upstreamType.map { $0.order != nil && function != .count } ?? true
         }

@@ -1,7 +1,8 @@
 internal import Dataflow
 
-// Binds the syntax that is special to arrays: the constructor `ARRAY[…]`, subscripts and slices (also of `jsonb`), and
-// comparisons with `ANY (array)` or `ALL (array)`.
+// Binds (type-checks and compiles) the SQL syntax that is special to arrays: the constructor `ARRAY[…]`, subscripts and
+// slices (also of `jsonb`), and comparisons with `ANY (array)` or `ALL (array)`. Query plans have no such constructs,
+// so `ExpressionBinder` turns each into a call of a built-in function, such as the one named `[]`.
 
 extension ExpressionBinder {
     /// An array of values. If a type is required, as in `ARRAY[…]::text[]`, they are cast to `element`. An array of
@@ -24,7 +25,8 @@ extension ExpressionBinder {
                 operands.append(Bound(expression: part, location: item.location))
             } else {
                 let own: Bound = try bind(item)
-                // ARRAY[v]::real[] has the numbers of v.
+                // For a vector v, `ARRAY[v]::real[]` holds the numbers of v, so the vector is not converted to its
+                // text.
                 operands.append(
                     wanted == nil
                         ? try own.asElement : wanted == .text ? try own.asElement.leavingAddress(for: modifier) : own)

@@ -1,8 +1,10 @@
 internal import Dataflow
 
-// Binds a function call. It finds out what kind of function the name means (a plug-in, a function in SQL, an aggregate,
-// a window function, the clock and so on), and passes the call to the code for that kind. Calls of built-in scalar
-// functions are resolved here, with their named arguments and defaults.
+// In SQL, `name(…)` can mean many things: a user's function (from a plug-in or written in SQL), an aggregate, a window
+// function, a function that returns rows, the clock, a cast or a built-in scalar function. This file is where
+// `ExpressionBinder` finds out which kind a call is, and passes it to the code for that kind. Built-in scalar functions
+// are resolved here: named arguments and defaults are put in order, the overload is chosen, and constant arguments that
+// would fail for every row are refused.
 
 extension ExpressionBinder {
     /// These functions read the clock. All of them give the same time within a statement.

@@ -1,8 +1,10 @@
 internal import Dataflow
 
-// Binds comparisons, sorting and functions of enums. Plans hold an enum value as the text of its label, but enums sort
-// in the order of their declaration. So wherever order counts, the binder replaces the value by its *rank*, a value
-// that sorts correctly. Addresses and rows, which are also held as text, get their ranks in the same way.
+// Query plans hold an enum value as the text of its label, but enums must sort in the order of their declaration:
+// `'low' < 'high'`. So wherever order counts (comparisons, ORDER BY, `min` and `max`), the binder replaces the value by
+// its *rank*, a stand-in that sorts correctly. This file builds those ranks and converts them back. It does the same
+// for the other *own types*, which are SQL types that plans hold as a plainer type, such as network addresses and rows.
+// It also looks up enum types by name, and binds `enum_range` and its relatives.
 
 extension EnumType {
     private var list: Expression { .literal(.array(labels.map(Datum.text), .text), type: .array(of: .text)) }
@@ -116,7 +118,7 @@ extension ExpressionBinder {
                 "operator does not exist: \(operands.map(\.typeName).joined(separator: " \(symbol) "))", at: location,
                 hint: "Cast both to text.")
         }
-        // The same address has another text as a cidr.
+        // An address has a different text as a `cidr` than as an `inet`, so mixed operands all become `inet`.
         let common: TypeModifier? = isAddress && operands.contains { $0.ownType != .cidr } ? .inet : own.ownType
         let isTextEnough: Bool = operands.allSatisfy { $0.ownType?.isRowWithSeveralEncodings != true }
         return try operands.map { (operand) throws(Failure) in

@@ -1,8 +1,9 @@
 internal import Dataflow
 
-// Binds aggregates that other SQL dialects have and PostgreSQL lacks: `arg_min` and `arg_max`, approximate counts and
-// percentiles with a given error, and `IGNORE NULLS`. Each is rewritten in terms of the aggregates that the operators
-// implement.
+// Users who come from other SQL dialects expect aggregates that PostgreSQL lacks: `arg_min` and `arg_max`, approximate
+// counts and percentiles with a given error, and `IGNORE NULLS`. This file compiles such calls by rewriting them in
+// terms of aggregates that the engine implements. For example, `arg_max(a, b)` becomes `first_value(a ORDER BY b DESC)`
+// over the rows without NULLs.
 
 extension ExpressionBinder {
     /// The names of `arg_min` and `arg_max`, and whether each is the latter.
@@ -54,7 +55,7 @@ extension ExpressionBinder {
                 at: written.arguments.last?.location)
         }
         let counts: Bool = call.name == "approx_count_distinct"
-        // With n rows of cells, the standard error is 0.7 / √n.
+        // The count is estimated from a sketch of n = 2^bits rows of cells, whose standard error is 0.7 / √n.
         let bits: Int32 = (0...20).first { Double(1 << $0) >= (counts ? 0.49 / (error * error) : 0.5 / error) } ?? 20
         func apply(_ name: String, _ value: Expression, _ type: DataType) -> Expression {
             .call("\(name)(\(value.type.name),integer)", [value, .literal(.integer(bits), type: .integer)], type: type)

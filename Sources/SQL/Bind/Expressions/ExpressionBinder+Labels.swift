@@ -1,8 +1,9 @@
 internal import Dataflow
 
-// Tracks the SQL type of an expression where it is more specific than the `DataType` that plans use, as for an `oid`, a
-// `varchar(20)` or an enum. This *label* is worked out from the syntax after the expression was bound. Clients see it
-// in the description of a result, and the binder needs it to choose operators.
+// Query plans know only a few plain types (`DataType`): an `oid` is a bigint there, and a `varchar(20)` or an enum is a
+// text. But clients expect the exact SQL type in the description of a result, and the binder needs it to choose
+// operators. So after an expression has been compiled, the code in this file walks its syntax again and works out the
+// exact type, which is called its *label*. For example, `min(x)` has the label of `x`.
 
 /// What clients are told about the type of a value besides its ``DataType``: that a bigint is an `oid`, or that a text
 /// is a `varchar(20)`. Plans know nothing of it.
@@ -18,7 +19,7 @@ struct TypeLabel: Hashable {
         modifier?.isVector == true ? .vector(nil) : modifier?.isOwnType == true ? modifier : nil
     }
 
-    /// Whether the value prints otherwise than its ``DataType``.
+    /// Whether the value is printed differently from other values of its ``DataType``, as a `regclass` is.
     var printsOtherwise: Bool { alias.map { $0.isReference || $0.isVector || $0.name == "tid" } ?? false }
 
     /// See ``UpstreamType/ofComputedValue``.
@@ -29,7 +30,7 @@ struct TypeLabel: Hashable {
     /// The label of an array of such values.
     var ofArray: TypeLabel { modifier?.isVector == true ? TypeLabel(modifier: .vectorText) : self }
 
-    /// What the functions of arrays make of a vector is a plain array.
+    /// This label, or an empty one for a vector, because array functions turn a vector into a plain array.
     fileprivate var unlessVector: TypeLabel { modifier?.isVector == true ? TypeLabel() : self }
 
     /// The label of an array's elements.
@@ -49,7 +50,8 @@ struct TypeLabel: Hashable {
         return TypeLabel()
     }
 
-    /// The label of a column of two queries together. A quoted literal or NULL has no say.
+    /// The label of a column that combines the columns of two queries, as in UNION. A quoted literal or NULL does not
+    /// affect the label.
     static func common(_ first: BoundQuery.Column, _ second: BoundQuery.Column) -> TypeLabel {
         let own: TypeLabel = TypeLabel(alias: first.label.alias, modifier: first.label.modifier)
         if own == TypeLabel(alias: second.label.alias, modifier: second.label.modifier) { return own.ofComputedValue }
@@ -60,7 +62,7 @@ struct TypeLabel: Hashable {
             return TypeLabel(
                 alias: first.label.alias ?? second.label.alias, modifier: first.label.ownType ?? second.label.ownType)
         }
-        // Any other text makes it a text, but whole numbers become OIDs.
+        // Mixed with another text type, a label is lost. An OID mixed with whole numbers stays an OID.
         return first.label.alias?.type == .bigint ? own : TypeLabel()
     }
 }

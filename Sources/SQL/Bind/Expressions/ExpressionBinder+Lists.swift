@@ -1,7 +1,9 @@
 internal import Dataflow
 
-// Binds `IN` with a long list. One comparison for each item would make the plan large and slow. So the constants become
-// arrays, in which the operator looks values up with a hash table.
+// Applications send conditions like `id IN (1, 2, …)` with thousands of items. Compiling one comparison for each item
+// would make the query plan large and slow. So for a long list, this file collects the constant items into arrays, in
+// which the running query looks values up with a hash table. The *subjects* are the values to the left of `IN`: one, or
+// several for `(a, b) IN (…)`.
 
 extension ExpressionBinder {
     /// Up to this many items, comparing a batch with each item is as fast as looking it up.

@@ -1,8 +1,10 @@
 internal import Dataflow
 
-// Makes the functions and operators of arrays work for arrays of addresses, enums and rows. Plans hold these values as
-// texts, and the array functions compare texts. So the binder first converts all operands to their common type. Where
-// equal values can still have different texts, or the order counts, it compares their sort keys (*ranks*).
+// Query plans hold network addresses, enums and rows as texts, and the binder remembers the real type as the value's
+// *own type*. Array functions such as `array_position` or `@>` compare only the texts, which can be wrong: the rows
+// `(1.0)` and `(1.00)` are equal, but their texts differ. So before such a call is compiled, this file converts all
+// operands to their common type. Where equal values can still have different texts, or the order counts, it replaces
+// the operands by their sort keys.
 
 extension ExpressionBinder {
     private struct ArrayUse {

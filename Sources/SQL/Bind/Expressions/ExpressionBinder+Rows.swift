@@ -1,8 +1,9 @@
 internal import Dataflow
 
-// Binds the uses of a table's whole row: a table's name as a value, `t.*` as an argument, and `(t).column`. Plans have
-// no row type, so comparisons, NULL tests, counts and conversions to JSON are rewritten in terms of the table's
-// columns. `RecordValue` handles a row that is needed as a single value.
+// SQL lets a query use a table's whole row as a value, as in `to_jsonb(t)`, `count(t.*)` or `t IS NULL`. Query plans
+// have no row type. So this file recognizes such uses, and rewrites comparisons, NULL tests, counts and conversions to
+// JSON in terms of the table's columns, before they are compiled. `RecordValue` handles the remaining cases, in which a
+// row is needed as a single value.
 
 /// A table in FROM that is used as a whole row.
 struct TableColumns {

@@ -1,8 +1,11 @@
 package import Dataflow
 
-// Binds the calls that depend on more than their arguments. Volatile functions, such as `random()`, are refused in
-// views, which must give the same rows in every replay. A function that depends on the session's time zone or date
-// order gets that setting written into its key, so the plan means the same on every node.
+// The result of some SQL functions depends on more than their arguments. That matters because a materialized view may
+// be computed again from the stored records, on any node, and must then give the same rows. This file compiles two
+// kinds of such calls:
+// - A volatile function, such as `random()`, is allowed in one-time queries, and refused in materialized views.
+// - A function that depends on the session's time zone or date order gets that setting written into its *key*, the text
+//   by which a plan names the function. The relation stores the setting too (`Relation.style`).
 
 extension ExpressionBinder {
     /// Binds a call of a volatile function. Returns nil for other functions.
@@ -55,7 +58,8 @@ extension Expression {
         guard let zone: TimeZone = TextStyle.current?.zone,
             ZonedFunctions.dependsOnZone(key.functionName, operands.map(\.type), type)
         else { return key }
-        // Hours are the same everywhere, and the planner knows more about the plain functions.
+        // These calls give the same result in every zone. They keep the plain function, which the planner can optimize
+        // better.
         let isPlain: Bool = operands.contains { operand in
             switch (key.functionName, operand.literalValue) {
             case ("+", .interval(let length)), ("-", .interval(let length)): length.months == 0 && length.days == 0

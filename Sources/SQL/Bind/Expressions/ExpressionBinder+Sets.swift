@@ -1,8 +1,9 @@
 internal import Dataflow
 
-// Binds calls of functions that return a set of rows, such as `unnest` and `generate_series`. It chooses the function's
-// signature, both in FROM and in a select list. In a select list, a `Slot` stands for the call's value until the query
-// binder adds the operator that expands the rows.
+// Binds (type-checks and compiles) calls of functions that return a set of rows, such as `unnest` and
+// `generate_series`. It chooses the function's overload, both in FROM and in a select list, and refuses such calls in
+// other clauses. An expression yields only one value for each row, so in a select list a placeholder (`Slot`) stands
+// for the call's value until `QueryBinder` adds the operator that expands the rows.
 
 extension ExpressionBinder {
     /// Binds a call of a set-returning function in a select list.

@@ -1,14 +1,16 @@
 package import Dataflow
 
-// Binds the functions and types of PostgreSQL's system catalog, such as `current_user`, `oid` and `regclass`, which
-// drivers and database tools use in their queries. The functions become *system calls* in the plan, which are replaced
-// by their results later (see `replacingSystemCalls`).
+// PostgreSQL client libraries and database tools send queries that use the functions and types of PostgreSQL's system
+// catalog, such as `current_user`, `oid` and `'orders'::regclass`. This file compiles those calls and casts. Their
+// results depend on the session and the catalog, so they become placeholders in the plan (*system calls*), which
+// `replacingSystemCalls` later replaces by their results. A *reference* is a type like `regclass`, which is held as an
+// OID and printed as a name.
 
 extension ExpressionBinder {
     /// nil if ``SystemObjects`` has no function with this name.
     func systemCall(_ call: CallSyntax, _ location: Int) throws(Failure) -> Bound? {
         if call.name == "age", call.arguments.count == 1, label(of: call.arguments[0]).alias?.name == "xid" {
-            // Tools then take every object for changed, and read it again.
+            // The age of a transaction ID is always 0. Tools then take every object for changed, and read it again.
             return Bound(expression: try .formula("(a * 0)::integer", try value(call.arguments[0])), location: location)
         }
         if let row: ExpressionSyntax = RecordCalls.numbered(call, at: location) { return try bind(row) }

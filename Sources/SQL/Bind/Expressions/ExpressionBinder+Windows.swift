@@ -1,8 +1,9 @@
 internal import Dataflow
 
-// Binds calls with `OVER`: the function, its partition and order, and its frame. Each call is checked as in PostgreSQL
-// and collected as a `WindowUse`. In the expression, a `Slot` stands for its result until the query binder adds the
-// window operator.
+// In `rank() OVER (ORDER BY price) + 1`, the rank is computed by a window operator, and only the `+ 1` by the
+// expression. This file binds (type-checks and compiles) such calls with `OVER`: the function, its partition and order,
+// and its frame. Each call is checked as in PostgreSQL and collected as a `WindowUse`. In the expression, a placeholder
+// (`Slot`) stands for the result until `QueryBinder` adds the window operator.
 
 /// Functions that exist only with OVER.
 enum WindowNames {

@@ -1,9 +1,13 @@
 internal import Dataflow
 
-/// Binds scalar expressions: names to columns and calls to functions, with types by PostgreSQL's rules.
+/// Turns a parsed SQL expression, such as `price * 2 > '10'`, into the typed `Expression` that a query plan evaluates.
+/// This step is called *binding*: names are resolved to the columns in `scope`, operators and functions are chosen, and
+/// casts are added, all by PostgreSQL's rules. This file has the entry points, columns, operators, casts, and forms
+/// like CASE, IN and BETWEEN. Extensions in other files bind calls, arrays and special types.
 ///
-/// Some parts are computed outside of the expression: aggregates, window functions, functions that return sets,
-/// sub-queries, and columns of outer queries. Each becomes a ``Slot``, which the query binder replaces with a column.
+/// Some parts cannot be computed from one row: aggregates, window functions, functions that return sets, sub-queries,
+/// and columns of outer queries. The binder collects each of them and leaves a placeholder, a ``Slot``, which
+/// ``QueryBinder`` later replaces with a column.
 final class ExpressionBinder {
     let scope: Scope
     /// The clause that is being bound, in the words of PostgreSQL's messages.
@@ -23,7 +27,7 @@ final class ExpressionBinder {
     private(set) var references: [(column: Int, location: Int)] = []
     /// The sub-queries found so far, in order.
     var subqueries: [SubqueryUse] = []
-    /// The column names of scalar sub-queries, by their place.
+    /// The column names of scalar sub-queries, by their locations in the text.
     var subqueryNames: [Int: String] = [:]
     var subqueryLabels: [Int: TypeLabel] = [:]
     /// The ``Bound/ownType`` of results: of operators and array functions by their locations, and of the functions of
@@ -44,7 +48,7 @@ final class ExpressionBinder {
     typealias Intercept = (ExpressionSyntax) throws(Failure) -> Bound?
     /// Binds the expressions that have another meaning in this clause.
     var intercept: Intercept?
-    /// The types of the rows that were bound, by their places.
+    /// The types of the row values that were bound, by their locations in the text.
     var rowTypes: [Int: TypeModifier] = [:]
     /// The client that a row policy is being bound for, if the expression is part of a policy.
     var reader: Restriction?
@@ -216,7 +220,7 @@ final class ExpressionBinder {
     /// Binds the two operands of an operator.
     private func pair(_ left: ExpressionSyntax, _ right: ExpressionSyntax) throws(Failure) -> [Bound] {
         for (own, other) in [(left, right), (right, left)] {
-            // Drivers look up types with `oid = $1`, and some can send only an `oid` as that parameter.
+            // Client libraries look up types with `oid = $1`, and some can send only an `oid` as that parameter.
             guard case .parameter(let number) = own.kind, queries?.isInFunction != true, case .column = other.kind,
                 let alias: PostgresType = label(of: other).alias, alias.name == "oid", try bind(other).type == .bigint
             else { continue }
@@ -450,7 +454,8 @@ final class ExpressionBinder {
         let type: DataType = own == nil ? common : values[0].type
         try Resolution.checkOrder(of: type, at: nil)
         let isLong: Bool = values.count > Self.rivalsMax
-        /// Each operand is compared with all others, so a long list goes by halves, and copies none.
+        /// Finds the winner. Each operand is compared with all others, so a long list is split into halves, and its
+        /// operands are shared instead of copied.
         func best(_ part: ArraySlice<Expression>) throws(Failure) -> Expression {
             if part.count == 1 { return part[part.startIndex] }
             let middle: Int = part.startIndex + part.count / 2
@@ -492,8 +497,8 @@ final class ExpressionBinder {
 
     private func nullIf(_ left: Bound, equals right: Bound, _ location: Int) throws(Failure) -> Expression {
         let equal = try operation("=", [left, right], location)
-        // It has the type that PostgreSQL's operator takes on the left. If both operands were cast, that is another
-        // type.
+        // The result has the type that PostgreSQL's `=` takes on its left. If PostgreSQL would cast the operands, that
+        // is the type after the cast.
         var value = left.expression
         if case .call(_, let operands, _) = equal, operands.count == 2, !Self.haveOperators(left.type, right.type) {
             value = operands[0]

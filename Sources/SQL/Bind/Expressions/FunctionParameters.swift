@@ -1,6 +1,8 @@
 internal import Dataflow
 
-/// The names and defaults of a function's parameters, for calls such as `make_interval(days => 10)`.
+/// SQL calls may name their arguments and leave some out, as in `make_interval(days => 10)`. This table lists the
+/// parameter names and defaults of the built-in functions that allow it. ``ExpressionBinder`` uses the table to put the
+/// arguments in order and fill in the missing ones, before it chooses the function's overload.
 struct FunctionParameters: Sendable {
     let names: [String]
     /// A literal for each parameter that may be left out.

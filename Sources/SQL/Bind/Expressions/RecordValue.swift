@@ -1,8 +1,9 @@
 internal import Dataflow
 
-/// Builds the expressions for a row that is used as a single value, as in `ROW(a, b)`. Plans have no row type, so the
-/// row is held as its text, such as `(1,x)`. This type makes that text, reads fields back from it, and derives the key
-/// by which rows are sorted. See ``RecordFunctions``.
+/// SQL can use a row as a single value, as in `ROW(a, b)`. Query plans have no row type, so the row is held as its
+/// text, such as `(1,x)`. This type builds the expressions that make that text, read fields back from it, and derive
+/// the key by which rows are sorted (their *rank*). The extensions below use it to compile row constructors, `IS NULL`
+/// and conversions of rows to JSON. ``RecordFunctions`` has the functions that run in the plan.
 struct RecordValue {
     let text: Expression
     let fields: [RecordField]
@@ -23,7 +24,7 @@ struct RecordValue {
                 [.call("\(RecordFunctions.quote)(text)", [own], type: .text), .literal(.text(""), type: .text)],
                 type: .text)
         }
-        // In pairs, so that the expression stays flat.
+        // The parts are joined in pairs, so that the expression tree stays shallow.
         while parts.count > 1 {
             parts = try stride(from: 0, to: parts.count, by: 2).map { [parts] index throws(Failure) in
                 index + 1 < parts.count ? try .formula("a || ',' || b", parts[index], parts[index + 1]) : parts[index]
@@ -70,8 +71,8 @@ struct RecordValue {
         }
     }
 
-    /// For a row with a field that is a row, an address or an enum: the rank of a row that has that field's rank
-    /// instead.
+    /// The sort key of a row with a field that is itself a row, an address or an enum. Each field is first replaced by
+    /// its own sort key.
     private var rankByRanksOfFields: Expression {
         get throws(Failure) {
             try .sharing([Bound(expression: text, location: -1)], uses: fields.count + 1) { row throws(Failure) in

@@ -1,6 +1,9 @@
 internal import Dataflow
 
-/// Chooses among overloaded functions and operators by PostgreSQL's rules (its manual, chapter 10).
+/// A SQL name such as `round` or `+` has many overloads, and a call's arguments may fit none of them exactly. This type
+/// picks the overload that PostgreSQL would pick (see chapter 10 of its manual), for the expression binder. An *unknown
+/// literal* is a quoted string or NULL, which has no type yet. The file also has PostgreSQL's categories of types, and
+/// the checks that refuse to compare or sort `json`.
 enum Resolution {
     enum Outcome {
         case found(ScalarFunction)

@@ -1,6 +1,8 @@
 internal import Dataflow
 
-/// Rewrites comparisons of row values, such as `(a, b) < (c, d)`, as comparisons of their fields from left to right.
+/// SQL can compare rows, as in `(a, b) < (c, d)`, but query plans compare only single values. So before
+/// ``ExpressionBinder`` compiles a comparison, `IS DISTINCT FROM`, `IN` or `BETWEEN` of rows, this type rewrites the
+/// syntax as comparisons of the fields: here `a < c OR (a = c AND b < d)`.
 enum RowValues {
     /// The expression without row values at its top. nil if it has none there.
     static func rewritten(_ syntax: ExpressionSyntax) throws(Failure) -> ExpressionSyntax? {

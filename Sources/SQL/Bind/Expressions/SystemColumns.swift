@@ -1,7 +1,11 @@
 internal import Dataflow
 
-/// Binds PostgreSQL's system columns, such as `ctid` and `xmin`. They are computed only where a query names them, so
-/// they cost other queries nothing.
+/// Tools written for PostgreSQL read its hidden system columns, such as `ctid` (a row's physical address) and `xmin`.
+/// Dataprism stores no such columns, so this file makes up plausible values, mostly from the partition and offset that
+/// a row's record has in the log. They are computed only where a query names them, so they cost other queries nothing.
+///
+/// The file also handles casts and comparisons of `tid`, the type of `ctid`, and defines `Expression.formula`, with
+/// which the binder builds expressions from short SQL texts.
 enum SystemColumns {
     /// Marks the column of a scope from which the system columns are computed.
     enum Anchor {
@@ -17,8 +21,9 @@ enum SystemColumns {
         "ctid": "tid", "xmin": "xid", "xmax": "xid", "cmin": "xid", "cmax": "xid", "tableoid": "oid",
     ]
 
-    /// A page has 16 offsets of all partitions, and uncommitted rows have pages from 2³⁰ on. The page stays below 2³¹
-    /// and the row below 2¹⁵, because DuckDB reads them as signed numbers.
+    /// The formula for `ctid`, as page × 65536 + row, from a record's offset `a` and partition `b`. A page holds 16
+    /// offsets of all partitions, and uncommitted rows have pages from 2³⁰ on. The page stays below 2³¹ and the row
+    /// below 2¹⁵, because DuckDB reads them as signed numbers.
     fileprivate static let rowID: String =
         "(a / 16 % 1073741824 + a / 4611686018427387904 * 1073741824) * 65536 + a % 16 * 1024 + b + 1"
 
@@ -61,7 +66,7 @@ extension ExpressionBinder {
             throw .unsupported("\(name) in a materialized view", at: location, hint: "Use _partition and _offset.")
         }
         try scope.columns[index].check(at: location)
-        // Even constants are computed from it, so that they are NULL where an outer join has no row.
+        // Even constants are computed from the anchor column, so that they are NULL where an outer join has no row.
         let anchor: Expression = reference(index, at: location)
         let value: Expression =
             switch (scope.columns[index].anchor, name) {

@@ -1,8 +1,10 @@
 internal import Dataflow
 
-// Decides how the values of an *upstream type* may be compared. That is a type of a source database, such as `citext`,
-// `money` or an enum, which Dataprism holds as text. Comparing the texts could give another result than the database
-// does. So the binder either compares the values as that database does, or refuses the comparison.
+// When Dataprism follows a table of a PostgreSQL or MySQL database, some columns have types that it lacks, such as
+// `citext`, `money` or that database's enums. It holds these *upstream types* as text. Comparing the texts could give
+// another result than the database does: for a `citext`, 'a' equals 'A'. The expression binder therefore asks this file
+// before it compares, sorts or groups such values. The code either makes the comparison behave as in that database, by
+// replacing enum labels with their positions (*ranks*), or refuses it with a hint.
 
 extension UpstreamType {
     /// How far the equality of texts is the equality of the values.
@@ -52,7 +54,8 @@ extension UpstreamType {
     static func common(of types: [TypeModifier?]) -> UpstreamType? {
         let upstream: [UpstreamType] = types.compactMap { $0?.upstreamType }
         guard let first: UpstreamType = upstream.first, !types.contains(nil) else { return nil }
-        // Two sources follow a new label of one enum in separate releases.
+        // When the database adds a label to an enum, two source tables may learn of it at different times. So the
+        // longest list of labels is taken.
         if upstream.count == types.count, upstream.allSatisfy({ $0.kind == first.kind && $0.name == first.name }) {
             return upstream.max { $0.labels.count < $1.labels.count }?.ofComputedValue
         }

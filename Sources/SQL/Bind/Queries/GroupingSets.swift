@@ -27,7 +27,7 @@ struct GroupingSets {
     func plan(_ input: Plan, keyCount: Int, _ aggregates: [AggregateCall]) -> Plan {
         let types = input.types
         let branches = sets.map { set -> Plan in
-            // Without keys and calls there would be no row.
+            // An aggregate with neither keys nor calls would give no row, so a count is added.
             let counted = [AggregateCall(function: .count, argument: nil, type: .bigint)]
             let calls = aggregates.isEmpty && set.isEmpty ? counted : aggregates
             let grouped = Plan.aggregate(input, groupBy: set, calls: calls)

@@ -1,8 +1,10 @@
 package import Dataflow
 
-// Keeps rows from failing in computations whose result they do not need. A sub-query is computed apart from its outer
-// rows, and a join's key apart from its condition, so the CASE or AND around them no longer protects them. A *guard* is
-// a test, derived from those conditions, that keeps the other rows away from the computation.
+// In `CASE WHEN x <> 0 THEN (SELECT 1 / x) END`, the user expects no division by zero. But a query plan computes a
+// sub-query apart from its outer rows, and a join's key apart from its condition, so the CASE or AND around them no
+// longer protects them. This file derives *guards* from the surrounding conditions: tests that keep a row away from a
+// computation whose result the row does not need. Guards are applied to sub-queries in expressions, to LATERAL
+// sub-queries, and to calls with side effects.
 
 extension Expression {
     /// Whether a row's columns are all that it reads.
@@ -17,7 +19,7 @@ extension Expression {
         return .branches([Branch(condition: test, value: self)], otherwise: .literal(.null, type: type), type: type)
     }
 
-    /// For each place of a sub-query: tests that are true of the rows that need its value there.
+    /// For each occurrence of the sub-query, the tests that are true of the rows that need its value there.
     fileprivate func guards(of subquery: Int) -> [[Expression]] {
         if case .slot(.subquery, subquery, _) = self { return [[]] }
         let parts = children
@@ -30,7 +32,8 @@ extension Expression {
         return found
     }
 
-    /// Makes `passed` the tests that are true of the rows that need the part behind `index`.
+    /// Updates `passed` after the operand at `index`, so that it holds the tests that a row must meet to need the next
+    /// operand.
     private func pass(_ parts: [Expression], at index: Int, _ passed: inout [Expression]) {
         func isNotTrue(_ test: Expression) -> Expression {
             .not(.coalesce([test, .literal(.boolean(false), type: .boolean)], type: .boolean))
@@ -52,7 +55,8 @@ extension Expression {
     /// `room` counts down for each call whose tests have effects themselves, because these double the size.
     package func guardingEffects(by tests: [Expression] = [], room: inout Int) -> Expression {
         guard hasEffect, room >= 0 else { return self }
-        // A test cannot be taken to where its shared values have other numbers.
+        // Shared values are referred to by number, and inside this call the numbers mean other values. So a test cannot
+        // be moved in there, and guarding fails.
         if case .call(Self.sharingKey, let operands, _) = self, operands.last?.hasEffect == true { room = -1 }
         var (parts, passed): ([Expression], [Expression]) = (children, [])
         for index in parts.indices {

@@ -1,8 +1,11 @@
 internal import Dataflow
 
-/// Binds `MATCH_RECOGNIZE`, which finds sequences of rows that match a pattern. The plan is an ``OperatorKind/Process``
-/// that searches the rows of each partition in order. That operator outputs the values that the measures read, and a
-/// projection over it computes the measures.
+/// Compiles SQL's `MATCH_RECOGNIZE`, which finds sequences of rows that match a pattern, such as three failed log-ins
+/// followed by a success. The user names *pattern variables*, gives each a condition in DEFINE, and lists the output
+/// values as *measures*. ``QueryBinder`` calls this class for such an element of FROM.
+///
+/// The plan is an ``OperatorKind/Process`` operator that searches the rows of each partition in order. That operator
+/// outputs the values that the measures read from a match, and a projection over it computes the measures.
 final class PatternBinder {
     private let syntax: PatternSyntax
     private let input: QueryBinder.Source

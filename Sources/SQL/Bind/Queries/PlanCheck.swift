@@ -1,12 +1,15 @@
 internal import Dataflow
 
-/// Sanity checks of a logical plan. The first finds a placeholder (``Slot``) that no rule could replace, and reports
-/// its construct as unsupported in that place. The second catches defects of the binder and the optimizer before
-/// operators run the plan.
+/// Checks a query's logical plan before it runs, so that the user gets an error instead of a crash or wrong rows.
+///
+/// The binder leaves a placeholder (``Slot``) for each sub-query, aggregate and the like, and later replaces it with a
+/// column. `check` finds placeholders that are left, and reports the SQL construct as unsupported in that position.
+/// `types(of:after:)` catches defects of the binder and the optimizer, such as a reference to a column that does not
+/// exist.
 enum PlanCheck {
     /// `binder` is the one of the plan's SELECT. nil for a whole query, which must have no outer columns left.
     static func check(_ plan: Plan, _ binder: ExpressionBinder?) throws(Failure) {
-        // Checked where it was bound.
+        // A shared part of the plan was already checked when it was bound.
         if case .shared = plan { return }
         for input in plan.inputs { try check(input, binder) }
         let expressions = plan.expressions

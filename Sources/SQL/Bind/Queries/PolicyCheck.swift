@@ -1,10 +1,12 @@
 package import Dataflow
 
-/// Protects row-level security policies from changes of the catalog. A policy's condition is stored as text, so
-/// renaming or dropping a column or a relation could break it, or silently give it another meaning. This type finds
-/// such harm, and rewrites the condition where that keeps its meaning.
+/// A row-level security policy has a condition, such as `tenant = current_user`, which is stored as text. So renaming
+/// or dropping a column or a relation could break the policy, or silently give it another meaning. Given the operations
+/// of a planned schema change, this type finds such harm, and rewrites the condition where that keeps its meaning. A
+/// change may replace a table or view by a new *version*, so columns are traced from the old version to the new one.
 ///
-/// A condition follows the renamed columns of its own relation. Its sub-queries must be rewritten in the same change.
+/// Renamed columns of the policy's own relation need no new text, because the condition has a map of their names.
+/// Sub-queries in the condition have no such map, and must be rewritten in the same change.
 package struct PolicyCheck {
     private let before: Catalog
     private let after: Catalog
@@ -93,17 +95,18 @@ package struct PolicyCheck {
             return "uses column \"\(input.columns[index].name)\" of \"\(input.name)\""
         }
         if former.takesColumnsByPosition(of: input) { return "uses all columns of \"\(input.name)\"" }
-        // The columns that it needs stay, so `*` can only get more.
+        // The columns that the condition needs all stay, so a `*` can only gain columns, and is left out of the test.
         guard case .success(let trial) = Result(catching: { try BoundCondition(condition, on: old, before, [change]) }),
             former.references.withoutStars.resolvesAlike(trial.references.withoutStars)
         else { return "could take a name for a new column of \"\(input.name)\"" }
         return nil
     }
 
-    /// The condition with the same meaning after the change. nil if there is none.
+    /// Returns a condition that has the same meaning after the change, or nil if there is none.
     ///
-    /// Queries may get the old versions for a while. So it has no name that stands for something else in those: the new
-    /// names are qualified, and none of them may be taken by another column or relation before the change.
+    /// Queries may still read the old versions of the relations for a while. So no name in the new condition may stand
+    /// for something else there: the new names are qualified, and none of them may belong to another column or relation
+    /// before the change.
     package func rewriting(_ condition: RowCondition, on old: Relation, _ new: Successor) -> RowCondition? {
         guard case .success(let former) = Result(catching: { try BoundCondition(condition, on: old, before) }),
             former.ownColumns(of: old).allSatisfy({ new.names[$0] != nil })
@@ -171,7 +174,8 @@ private struct BoundCondition {
         throws(Failure)
     {
         let recorder = ReferenceRecorder(SourceText(condition.text), assuming: changes)
-        // The relations of its sub-queries may get another owner one after the other.
+        // Owners are not checked, because the relations that the sub-queries read may be handed to another user one at
+        // a time.
         let queries: QueryBinder? = try condition.bind(
             over: relation.columns.map(QueryBinder.scopeColumn), of: relation,
             for: Restriction(user: "", columns: nil, rows: nil), QueryBinder(catalog: catalog, mode: .adHoc),

@@ -1,7 +1,9 @@
 internal import Dataflow
 
-// Gives `now()` in row-level security policies a time of its own. In a transaction, `now()` stands still. If it also
-// did so in policies, a client could keep a transaction open to go on reading new rows after its access has expired.
+// A row-level security policy may grant access for a limited time, as with `now() < expires_at`. In a transaction,
+// `now()` stands still. If it also did so in policies, a client could keep a transaction open to go on reading new rows
+// after its access has expired. So a policy's `now()` is compiled as a distinct expression, and this file replaces that
+// expression in a statement's plan with a time that the caller gives.
 
 extension Expression {
     /// `now()` as a policy reads it. Unless ``BoundStatement/withPolicies(at:)`` replaces it, it is the statement's

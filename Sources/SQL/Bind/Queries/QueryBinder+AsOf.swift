@@ -1,8 +1,10 @@
 internal import Dataflow
 
-// Binds `ASOF JOIN` and `JOIN … FOR SYSTEM_TIME AS OF`, which pair each left row with the right row that is nearest in
-// time, such as the price that held when an order was placed. The join condition is split into equal keys, one
-// comparison of times, and remaining checks.
+// Compiles `ASOF JOIN` and `JOIN … FOR SYSTEM_TIME AS OF`, which pair each left row with the right row that is nearest
+// in time, such as the price that held when an order was placed. The as-of operator needs equal keys and exactly one
+// comparison of times, so this file splits the join condition into those parts and the remaining checks, and builds the
+// plan. If the right side is a table with a primary key, the join reads its *versions*: every row that a key has had,
+// with the time from which it counts.
 
 extension QueryBinder {
     /// One side, with the values that the join compares as further columns.
@@ -118,7 +120,8 @@ extension QueryBinder {
                 hint: Self.asOfHint)
         }
         if let keyed {
-            // Only the primary key says of what a row is a version. All else is checked on the version that is found.
+            // Only the primary key identifies the versions that belong together. All other conditions are checked on
+            // the version that is found.
             let shift: Int = right.own.lowerBound
             var open: Set<Int> = Set(keyed.key)
             keys = []
@@ -146,7 +149,8 @@ extension QueryBinder {
                 )
             }
         } else if syntax.time == nil {
-            // These choose the rows among which the nearest is found. All others are checked on that row.
+            // Conditions on the right side alone choose the rows among which the nearest is found. All other conditions
+            // are checked on that row.
             right.plan = .filtered(right.plan, rest.filter(right.reads).map(right.moved))
             rest.removeAll(where: right.reads)
             guard rest.allSatisfy({ $0.columnsUsed.allSatisfy(left.own.contains) }) else {
@@ -200,7 +204,7 @@ extension QueryBinder {
     private func version(
         at moment: ExpressionSyntax, _ left: Scope, _ versions: Plan, from shift: Int, at location: Int
     ) throws(Failure) -> Comparison {
-        // Of a window's bounds, this is its end.
+        // If the rows have both the start and the end of a time window, this picks the end.
         guard let column: Int = versions.eventTimes.min(by: { $0.offset < $1.offset })?.column else {
             throw Failure(
                 .wrongObjectType, "FOR SYSTEM_TIME AS OF needs a table with an event_time or a primary key",

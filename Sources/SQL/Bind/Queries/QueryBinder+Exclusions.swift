@@ -1,8 +1,11 @@
 package import Dataflow
 
-// Applies *exclusions*: expectations (rules for data quality) that keep the rows which violate them from a relation's
-// readers. When a view or a sink reads such a relation, the binder adds each rule's check as a filter. An ad-hoc query
-// that names the relation itself sees all rows.
+// A user can declare a data-quality rule (an *expectation*) on a table or view, and ask that rows which violate it be
+// kept from everything downstream. Such a rule is an *exclusion*. When a materialized view or a sink reads the
+// relation, this file adds each exclusion's check to the plan as a filter. A one-time query that names the relation
+// itself sees all rows. The same filter keeps an alert's pending rows from its readers.
+//
+// The `Catalog` extension tells schema changes which readers an added or dropped exclusion affects.
 
 extension QueryBinder {
     /// Filters a relation's plan by the exclusions that apply to it. `view` is the inlined view that names the
@@ -11,7 +14,7 @@ extension QueryBinder {
         from plan: Plan, _ columns: [Scope.Column], of relation: Relation, in view: Relation?
     ) throws(Failure) -> Plan {
         var rules: [Relation] = (view?.exclusions ?? []).compactMap {
-            // Its own transaction shows an expectation as a plain view.
+            // Inside the transaction that creates an expectation, the catalog shows it as a plain view.
             catalog.relations(among: [$0]).first ?? catalog[$0]
         }.filter {
             $0.expectation?.targets == [relation.id]
@@ -57,14 +60,15 @@ extension Catalog {
         entries.contains { $0.takesExclusions && $0.dependencies.contains(where: ids.contains) }
     }
 
-    /// One of these relations that keeps rows from a reader which is not among them.
+    /// Returns an exclusion among `ids` that still filters the rows of a reader outside `ids`, if there is one.
     func usedExclusion(among ids: [RelationID]) -> RelationID? {
         guard ids.contains(where: { self[$0]?.expectation != nil }) else { return nil }
         return entries.filter { $0.exclusions != nil && !ids.contains($0.id) }
             .flatMap { $0.exclusions ?? [] }.first(where: ids.contains)
     }
 
-    /// A relation that serves, but was compiled with other exclusions than those that serve.
+    /// Returns an active relation that was compiled with other exclusions than those now in force on its inputs, if
+    /// there is one.
     package var readerWithOtherExclusions: Relation? {
         let rules: [Relation] = entries.filter { $0.expectation?.action == .exclude }
         return ordered.first { reader in

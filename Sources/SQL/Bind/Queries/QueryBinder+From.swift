@@ -1,7 +1,9 @@
 internal import Dataflow
 
-// Binds the FROM clause. Each element (a relation, a sub-query, a function or a join) becomes a plan and a `Scope`, the
-// columns that the query can name. This file dispatches on the kind of element, and handles aliases and LATERAL.
+// Compiles a query's FROM clause. Each element (a table or view, a sub-query, a function or a join) becomes a `Source`:
+// a plan for its rows, and a `Scope`, which lists the columns that the rest of the query can name. This file passes
+// each kind of element to the code for it, combines the elements, and applies aliases. It also turns LATERAL elements,
+// which use columns of earlier elements, into joins.
 
 extension QueryBinder {
     /// The elements of FROM as one plan with its join conditions, and the scope of all of them.

@@ -1,7 +1,8 @@
 internal import Dataflow
 
-// Binds inner and outer joins with ON, USING and NATURAL. It builds the join's plan, and the scope of its result, in
-// which the optional side's columns may be NULL and the columns of USING are merged.
+// Compiles inner and outer joins with ON, USING and NATURAL. Each side is a `Source`: a plan for its rows, and a
+// `Scope`, the columns that the query can name. This file builds the join's `Source` from the two. In its scope, the
+// columns of a side that an outer join may leave out can be NULL, and each pair of USING columns is merged into one.
 
 extension QueryBinder {
     typealias Source = (plan: Plan, scope: Scope)
@@ -94,8 +95,8 @@ extension QueryBinder {
             .filter(Self.shown(side), test)
     }
 
-    /// Builds an outer join from its pairs. It adds the rows that are in no pair, with NULLs for the other side. All of
-    /// their columns identify them.
+    /// Builds an outer join from `pairs`, the result of the inner join. It adds the rows that are in no pair, with
+    /// NULLs for the other side. These rows are found by comparing all their columns.
     static func outer(_ kind: FromSyntax.JoinKind, _ left: Plan, _ right: Plan, pairs: Plan, at location: Int) -> Plan {
         let (leftTypes, rightTypes) = (left.types, right.types)
         func alone(_ side: Plan, from first: Int) -> Plan {

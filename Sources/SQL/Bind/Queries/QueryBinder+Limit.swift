@@ -1,8 +1,9 @@
 internal import Dataflow
 
-// Binds LIMIT, OFFSET and FETCH FIRST … WITH TIES. At the top of an ad-hoc query, constant counts are applied when the
-// answer is presented. In a view or a sub-query, they become a top-n operator. Counts that are computed become a filter
-// on row numbers.
+// Compiles LIMIT, OFFSET and FETCH FIRST … WITH TIES. The plan depends on where they stand. At the top of a one-time
+// (*ad-hoc*) query, constant counts are only noted, and applied when the answer is handed to the client. In a view or a
+// sub-query, they become a top-n operator, which keeps the first rows by the order. Counts that are computed, as in
+// `LIMIT (SELECT …)`, become a filter on row numbers.
 
 extension QueryBinder {
     /// The value of LIMIT or OFFSET.

@@ -1,8 +1,12 @@
 internal import Dataflow
 
-// Binds a *lookup join*, `JOIN t FOR SYSTEM_TIME AS OF e._append_time`. It pairs each event with the row that a table
-// without an event time had when the event was appended to the log. This file checks that the time really is such an
-// append time. See docs/decisions/0112-lookups.md.
+// A user may want to enrich each order with the customer's row as it was when the order arrived, although the customers
+// table has no column that says when a row changed. That is a *lookup join*: `JOIN customers FOR SYSTEM_TIME AS OF
+// orders._append_time`, where `_append_time` is when the record was appended to Dataprism's log.
+//
+// This file has the helpers that the binder of as-of joins needs for it. They check that the written time really is
+// such an append time, perhaps minus a fixed *distance*, and decide whether a source database's commit order can be
+// used instead. See docs/decisions/0112-lookups.md.
 
 extension QueryBinder {
     /// The time at which the rows look up a table without an event time.

@@ -1,8 +1,9 @@
 internal import Dataflow
 
-// Binds the call of a *processor* in FROM: `name(table PARTITION BY key, time, argument, …)`. A processor is a
-// plug-in's code that gets the rows of each key in the order of their times. The result has the key, the time and the
-// processor's own columns.
+// Compiles the call of a *processor* in FROM: `name(table PARTITION BY key, time, argument, …)`. A processor is a
+// user's function, in Python or in a plug-in, that gets the rows of each key in the order of their times and keeps
+// state between them. This file checks the arguments against the processor's signature and adds the operator that runs
+// it. The result has the key, the time and the processor's own columns.
 
 extension QueryBinder {
     func process(_ processor: PluginSignature, _ syntax: TableFunctionSyntax, _ alias: AliasSyntax?, _ location: Int)

@@ -1,8 +1,9 @@
 internal import Dataflow
 
-// Binds the tables of WITH RECURSIVE that use themselves: `base UNION [ALL] step`, where the step reads the rows that
-// the previous round has produced. For an ad-hoc query, the base and the step are kept as separate plans, which are run
-// in a loop. For a view, `RecursionLevels` turns them into operators.
+// Compiles the tables of WITH RECURSIVE that use themselves: `base UNION [ALL] step`, where the step reads the rows
+// that the previous round has produced. For a one-time (*ad-hoc*) query, the base and the step are kept as separate
+// plans, which are run in a loop. A materialized view must update the result as its inputs change, so there
+// `RecursionLevels` turns the two into operators.
 
 extension QueryBinder {
     struct Recursion {
@@ -20,8 +21,9 @@ extension QueryBinder {
         return try recursive(table, query, isAll, parts.dropLast(), last, at: location)
     }
 
-    /// A part of a table, with a column after its own for each of the `outers`, which are values of the query around
-    /// it. The table is made once for all such values, so the part may only compare them with its columns.
+    /// Prepares the base or the step of a recursive table that reads values of the query around it (`outers`). Each
+    /// such value becomes an extra column. The table is computed once for all outer values, so the part may only
+    /// compare them with its own columns.
     private func carrying(_ outers: [Int], _ part: BoundQuery, at location: Int) throws(Failure) -> BoundQuery {
         if part.plan.outerColumns.isEmpty { return part }
         let around: Plan = rows("", []).plan
@@ -150,8 +152,8 @@ extension QueryBinder {
 
     private static let outside = "Write it in the query that reads the table."
 
-    /// The rows scanned under a name, ordered by their number in an extra last column. They are those for the present
-    /// values of the `outers`.
+    /// A query that scans the rows of the recursive table `name`, ordered by their number in an extra last column. It
+    /// keeps only the rows that belong to the present values of `outers`.
     private func rows(_ name: String, _ columns: [BoundQuery.Column], for outers: [Int] = []) -> BoundQuery {
         let values: [Expression] = outers.compactMap { outer in
             frames.last.map { .slot(.outer, outer, type: $0.outerValues[outer].type) }

@@ -1,8 +1,9 @@
 internal import Dataflow
 
-// Binds one SELECT, and builds its plan in SQL's order of evaluation: FROM, WHERE, grouping and HAVING, window
-// functions, set-returning functions, and DISTINCT. Expressions are first bound over the columns of FROM, and each step
-// then rewrites them in terms of its own output.
+// Compiles one SELECT into a plan, in SQL's order of evaluation: FROM, WHERE, grouping and HAVING, window functions and
+// QUALIFY, set-returning functions (*sets*, such as `unnest`), and DISTINCT. It also resolves the keys of ORDER BY.
+// Expressions are first bound (resolved and typed) over the columns of FROM. Each step then adds an operator, and
+// rewrites the expressions in terms of that operator's output.
 
 extension QueryBinder {
     /// The parts of one SELECT while it is bound. Its expressions first refer to the rows of FROM, and later to the
@@ -463,8 +464,8 @@ extension QueryBinder {
         }
     }
 
-    /// Groups the windows that have the same partition and order. A lone row_number() comes last, where a bound on it
-    /// can be found.
+    /// Groups the windows that have the same partition and order. A lone row_number() comes last, so that the optimizer
+    /// can find a limit on it in the filter above.
     private static func alongside(_ windows: [ExpressionBinder.WindowUse]) -> [[Int]] {
         var groups: [[Int]] = []
         for (index, window) in windows.enumerated() {
@@ -560,7 +561,8 @@ extension QueryBinder {
 
     // MARK: DISTINCT ON
 
-    /// As in PostgreSQL, sets are made of the rows that are left, if there is an order and it does not need them.
+    /// Applies DISTINCT ON before the set-returning functions, as PostgreSQL does if there is an ORDER BY that does not
+    /// need their results. Returns whether it did.
     private func pickBeforeSets(_ selection: inout Selection, on: [Int], _ sort: [SortKey]) -> Bool {
         let used: [Int] = Set(on + sort.map(\.column)).sorted()
         let keys: [Expression] = used.map { selection.items[$0] }

@@ -1,7 +1,9 @@
 internal import Dataflow
 
-// Binds reads of system relations, such as those of `pg_catalog` (see `SystemObjects`). Their rows describe the node at
-// this moment and do not come from the log, so materialized views and sinks may not use them.
+// Compiles reads of system relations, such as those of `pg_catalog` (see `SystemObjects`). Their rows describe the node
+// at this moment and do not come from the log of records. Materialized views and sinks must be reproducible from that
+// log, so they are refused such reads. The file also converts result columns of catalog types such as `regclass` from
+// numbers to the names that clients expect.
 
 extension QueryBinder {
     /// Binds the system relation with this name. Returns nil if there is none.
@@ -55,7 +57,7 @@ extension QueryBinder {
         return result
     }
 
-    /// Notes that the query depends on the moment, and refuses that where rows are kept.
+    /// Notes that the query reads the node's present state, and refuses that in a materialized view or a sink.
     func useSystem(_ what: String, at location: Int) throws(Failure) {
         guard mode == .adHoc || allowsSystem else {
             throw .unsupported(

@@ -1,8 +1,9 @@
 internal import Dataflow
 
-// Prepares a table with a primary key as the right side of `FOR SYSTEM_TIME AS OF`. Such a table normally shows only
-// the latest row of each key, but the join needs the row that held at an earlier time. So the plan reads the table's
-// records instead, and makes a *version* of each, with the time from which it counts.
+// `JOIN prices FOR SYSTEM_TIME AS OF o.time` needs the row that a key had at an earlier time. But a table with a
+// primary key normally shows only the latest row of each key. So for the right side of such a join, this file changes
+// the plan to read all of the table's records from the log, and to make a *version* of each: the row, with the time
+// from which it counts. It also helps the join's binder find the conditions that name the primary key.
 
 extension QueryBinder {
     struct Versions {
@@ -16,8 +17,8 @@ extension QueryBinder {
         var names: [String]
         var table: TableSchema
 
-        /// For each type, the types to which a cast gives equal results exactly for equal values. The date of a
-        /// timestamp does not, so the versions of different keys would be taken for those of one.
+        /// For each type, the types to which a cast gives equal results exactly for equal values. A cast from timestamp
+        /// to date is not among them: it would mix up the versions of different keys.
         private static let oneToOneCasts: [DataType: Set<DataType>] = [
             .smallint: [.integer, .bigint, .numeric, .real, .double, .text],
             .integer: [.smallint, .bigint, .numeric, .double, .text], .bigint: [.smallint, .integer, .numeric, .text],

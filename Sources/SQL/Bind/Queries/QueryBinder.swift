@@ -1,8 +1,9 @@
 internal import Dataflow
 
-// The core of binding a query, which means resolving its names and turning its syntax into a logical plan. This file
-// has the result (`BoundQuery`), the state of `QueryBinder`, and the binding of WITH, VALUES and the names of
-// relations.
+// The core of *binding* a query: resolving the names in its parsed SQL against the catalog, checking types, and
+// building a logical plan. This file has the result (`BoundQuery`), the state of `QueryBinder`, and the binding of WITH
+// and VALUES. It also turns a name in FROM into rows: those of a table, of a materialized view, of dead letters
+// (rejected records), or of a plain view, whose stored SQL is *inlined*, that is, bound in place.
 
 /// A bound query: a plan whose first columns are shown. Further columns are only for ordering.
 struct BoundQuery {
@@ -48,9 +49,9 @@ struct BoundQuery {
 /// The extensions in this folder each bind one part of a query, such as FROM, joins or LIMIT.
 final class QueryBinder {
     enum Mode {
-        /// Reads the rows of maintained views.
+        /// For a one-time query, which reads the rows that materialized views have stored.
         case adHoc
-        /// Reads the output of operators.
+        /// For a materialized view or a sink, which is kept up to date from the output of other operators.
         case maintained
     }
 
@@ -71,7 +72,7 @@ final class QueryBinder {
     var recursionUses: [String: [Int]] = [:]
     /// The rows that ``FromSyntax/given`` stands for.
     var given: Source?
-    /// The FOR UPDATE of the query that is being bound, and the tables that were read under one.
+    /// The FOR UPDATE of the query that is being bound. `locks` has the tables that were read under such a clause.
     var locking: (isOfAll: Bool, waits: Bool)?
     var locks: [RelationID: Bool] = [:]
     var laterals: [Lateral] = []
@@ -90,7 +91,8 @@ final class QueryBinder {
     /// Whether `$1` and so on are the parameters of a function in SQL.
     var isInFunction: Bool = false
     var inlinedCalls: Int = 0
-    /// Stands for the places of the calls that are being inlined, so that each has its own random numbers.
+    /// A number derived from the locations of the SQL function calls that are being inlined, so that each call gets its
+    /// own random numbers.
     var callPlace: Int = 0
     /// The items of plug-ins that the statement itself calls.
     var pluginKeys: Set<String> = []
@@ -98,7 +100,8 @@ final class QueryBinder {
     var recorder: ReferenceRecorder?
     /// Whether inlined views and functions compute in the time zone and date style of their reader.
     var passesStyleOn: Bool
-    /// The expectations that keep rows from the statement itself, unless it sees all rows.
+    /// The data-quality rules whose violating rows are filtered from the statement's inputs. There are none if
+    /// `seesAllRows` is set.
     var exclusions: Set<RelationID> = []
     var seesAllRows: Bool = false
     /// How often the table of a recorded function is read, and how often that is for a call.
@@ -492,7 +495,7 @@ final class QueryBinder {
                 throw Failure(.internalError, "the stored statement of view \"\(relation.name)\" is not valid")
             }
             var query: BoundQuery = try bind(view.query, isTop: true)
-            // Earlier releases put the columns of USING first in `t.*`, and their views keep that order.
+            // Earlier software versions put the columns of USING first in `t.*`, and their views keep that order.
             let places: [Int] = relation.columns.compactMap { column in
                 query.columns.firstIndex { $0.name == column.name }
             }

@@ -1,8 +1,12 @@
 internal import Dataflow
 
-/// Plans WITH RECURSIVE in a materialized view, in one of two ways. If a column counts the levels and a condition
-/// limits it to a few, the recursion is unrolled: each level gets operators of its own on all workers. Otherwise one
-/// operator runs the step in a loop.
+/// A materialized view is kept up to date by a fixed graph of operators, so it cannot simply rerun a WITH RECURSIVE
+/// query until no rows are added. This type builds such a graph from the query's base and its recursive step, in one of
+/// two ways. A *level* is one round of the recursion.
+///
+/// If a column counts the levels and a condition limits it to a few, as in `WHERE level < 20`, the recursion is
+/// unrolled: each level gets operators of its own on all worker threads. Otherwise one operator runs the step in a
+/// loop.
 enum RecursionLevels {
     /// The most levels that are unrolled. Each level keeps the state of its joins.
     static let levelsMax = 64
@@ -24,7 +28,8 @@ enum RecursionLevels {
         var levels = [Plan.shared(level(base))]
         var bare = level(base)
         while levels.count <= levelsMax {
-            // Each test costs more than the one before. That of the last level says whether any will pass.
+            // Each test for an empty level costs more than the one before. So the deepest allowed level is tested
+            // early: unless it is empty, no level will be.
             if levels.count == 6 {
                 let last: Plan = (6...levelsMax).reduce(bare) { rows, _ in level(step.replacing(own, by: rows)) }
                 guard step.hasLiteral, try FilterPushdown.apply(last).isEmpty else { return nil }

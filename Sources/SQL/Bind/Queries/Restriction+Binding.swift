@@ -1,9 +1,12 @@
 package import Dataflow
 
-// Enforces column privileges and row-level security policies while a query is bound. A `Restriction` says which part of
-// a relation the client may read. An ad-hoc query gets a filter for the policies' conditions, and NULL in place of
-// forbidden columns. A sink leaves out the rows that its owner may not read (`SinkPolicies`), and a view needs the
-// whole relation.
+// A user may be allowed to read only some columns of a table (column privileges) or only some rows (row-level security
+// policies). A `Restriction` describes that part. This file enforces it while a query is compiled: a one-time query
+// gets a filter for the policies' conditions, and NULL in place of forbidden columns. A sink leaves out the rows that
+// its owner may not read (see `SinkPolicies`), and creating a view requires the right to read the whole relation.
+//
+// The file also handles a policy's condition (`RowCondition`), which is stored as text: it parses and checks a new
+// condition, compiles a stored one, and shows it with the present column names.
 
 extension QueryBinder {
     /// The restrictions on the client's reads of a relation. The list is empty if the client may read the whole
@@ -96,7 +99,7 @@ extension Restriction {
         return plan
     }
 
-    /// A query that is given rows of the relation, and answers with the places of those that all `parts` allow.
+    /// Builds a query that is given rows of the relation, and returns the positions of the rows that all `parts` allow.
     package static func test(_ parts: [Restriction], of relation: Relation, _ catalog: Catalog) throws(Failure)
         -> WritePlan.Query
     {
@@ -240,8 +243,8 @@ extension RowCondition {
 
     /// Checks the text of a new condition, which is read under the settings of its author's session.
     package init(_ text: String, on relation: Relation, _ catalog: Catalog, style: TextStyle) throws(Failure) {
-        // The map may have more columns than the condition uses. It must equal the one that earlier releases have
-        // stored for this text, because a release compares the policies of its file with these.
+        // The map may have more columns than the condition uses. It must equal the map that earlier software versions
+        // stored for this text, because deploying a file of SQL compares the file's policies with the stored ones.
         let source = SourceText(text)
         let words = Set(source.words)
         let named: [String] = relation.columns.map(\.name).filter {

@@ -1,8 +1,9 @@
 internal import Dataflow
 
-// Binds the sub-queries inside expressions: scalar ones, EXISTS, IN, ANY, ALL and `ARRAY(SELECT …)`. Each is collected
-// as a `SubqueryUse`, which `SubqueryPlacement` later turns into a join. An `OuterFrame` records the values that a
-// sub-query reads from the query around it, which are called its *correlations*.
+// Compiles the sub-queries inside expressions: scalar ones, EXISTS, IN, ANY, ALL and `ARRAY(SELECT …)`. A plan cannot
+// run a query for each row, so each sub-query is only collected here, as a `SubqueryUse`, which `SubqueryPlacement`
+// later turns into a join. An `OuterFrame` records the values that a sub-query reads from the query around it, which
+// are called its *correlations*: `o.id` in `EXISTS (SELECT FROM items WHERE order_id = o.id)`.
 
 /// A bound sub-query of an expression. A ``Slot`` stands for its value until ``SubqueryPlacement`` joins it to the
 /// outer query.
@@ -70,9 +71,11 @@ struct SubqueryUse {
     }
 }
 
-/// The expressions around a sub-query. It can use their columns.
+/// The query around a sub-query. The sub-query looks up outer columns through it, and it records each such value as a
+/// correlation.
 final class OuterFrame {
-    /// A join changes it, because only its lateral parts see the elements before it.
+    /// The binder of the outer query. A join in FROM swaps it, because only the join's lateral parts may see the
+    /// elements before the join.
     var binder: ExpressionBinder
     private(set) var correlations: [Expression] = []
 
@@ -109,10 +112,10 @@ final class OuterFrame {
 
     // MARK: aggregates
 
-    /// How much was read of a frame and of its query.
+    /// How many correlations a frame has recorded, and how many column references its binder has.
     typealias Position = (correlations: Int, references: Int)
 
-    /// The marks of this frame and all outer ones.
+    /// The present positions of this frame and all outer ones, so that later entries can be taken back.
     var marks: [Position] { [(correlations.count, binder.references.count)] + (binder.outer?.marks ?? []) }
 
     /// Whether all that these expressions read of outer queries are a function's parameters. For an aggregate, those
@@ -124,8 +127,8 @@ final class OuterFrame {
         return !read.isEmpty && read.allSatisfy { $0.readsOnly(.outer) } && outer.hasOnlyParameters(in: read)
     }
 
-    /// An aggregate over columns of outer queries only. It belongs to one of these queries. So the sub-query does not
-    /// read what was noted for its arguments since `marks`.
+    /// Hands an aggregate that reads only outer columns to the outer query that it belongs to. The sub-query then reads
+    /// the result instead of the arguments, so the correlations noted since `marks` are taken back.
     func aggregate(_ use: ExpressionBinder.AggregateUse, _ location: Int, since marks: ArraySlice<Position>)
         throws(Failure)
         -> Expression

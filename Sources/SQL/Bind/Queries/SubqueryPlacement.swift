@@ -1,18 +1,23 @@
 internal import Dataflow
 
-/// Turns each sub-query into a join with the rows of the outer query.
+/// Query plans have no operator that runs a sub-query for each row. So after the binder has collected an expression's
+/// sub-queries (`uses`), this type turns each into a join with the rows of the outer query, and replaces the
+/// sub-query's placeholder in the expression with the joined value. The outer values that a sub-query reads are its
+/// *correlations*; ``Unnesting`` turns them into columns to join by.
 ///
 /// In WHERE or HAVING, conditions that are just IN or EXISTS become semi and anti joins. Elsewhere, each sub-query adds
 /// the columns that its value needs.
 ///
-/// If rows of a sub-query may fail or wait for answers, it gets only joins that look for partners, and no counts.
-/// ``UnknownRows`` then holds back just the outer rows whose value such a row could change.
+/// In a materialized view, a row of a sub-query may be missing because it failed, or because it waits for the answer of
+/// an external service. Such a sub-query gets only joins that look for matching rows, and no counts. ``UnknownRows``
+/// then holds back just the outer rows whose value a missing row could change.
 struct SubqueryPlacement {
     let uses: [SubqueryUse]
     /// Translates an outer expression for the rows that the sub-queries are joined to.
     let translate: (Expression) throws(Failure) -> Expression
-    /// The rows before other sub-queries of the same place were joined to them. A sub-query reads its outer values
-    /// here, or the plan would double with each of them. nil: the rows given.
+    /// The outer rows before other sub-queries of the same clause were joined to them. A sub-query reads its outer
+    /// values from these rows, or the plan would double with each sub-query. If nil, the plan that is passed in is
+    /// used.
     var base: Plan?
     /// Tests that are true of the rows that need the present sub-query's value.
     var guards: [Expression] = []
@@ -87,7 +92,7 @@ struct SubqueryPlacement {
     private func operands(_ plan: inout Plan, _ use: SubqueryUse) throws(Failure) -> [Expression] {
         let (wider, operands) = try place(plan, try translated(use.operands).map { $0.guarded(by: guards) })
         plan = wider
-        // They are named several times, so large ones become columns.
+        // The join names the operands several times, so large operands are computed once, as columns.
         guard operands.contains(where: { $0.exceeds(Self.operandNodesMax) }) else { return operands }
         let columns: [Expression] = wider.columns
         plan = .project(wider, columns + operands)
@@ -459,7 +464,7 @@ struct SubqueryPlacement {
         }
         let placed = try unnest(plan, use.plan, use)
         let unnested = whole(placed, over: plan)
-        // Each value occurs once for each set of outer values, with a mark.
+        // The distinct values for each set of outer values, with a column `true` that shows a match after the join.
         let columns = [0] + unnested.carried.map(\.column)
         let distinct = Plan.aggregate(
             .selecting(unnested.plan, columns), groupBy: Array(columns.indices), calls: [])

@@ -1,6 +1,10 @@
 internal import Dataflow
 
-/// The clause `SEARCH` or `CYCLE` of a recursive query, as written. Each adds columns that tell how a row was reached.
+/// A recursive query that walks a graph can ask SQL to track how each row was reached:
+/// `SEARCH DEPTH FIRST BY id SET seq` adds a column to sort by, and `CYCLE id SET is_cycle USING path` detects loops.
+/// This type is one such parsed clause, here called a *trail*. It also implements the clause, by rewriting the syntax
+/// of the query's base and recursive step so that they compute the added columns. ``QueryBinder`` then compiles an
+/// ordinary recursive query.
 struct TrailSyntax: Sendable {
     enum Kind {
         case depth, breadth
@@ -23,7 +27,8 @@ struct TrailSyntax: Sendable {
         made(.column(qualifier: table, name: name))
     }
 
-    /// The values of ``names``. In a step, the column ``name`` has that of the row before.
+    /// The expressions for the added columns (``names``). In the recursive step, the column ``name`` holds the value of
+    /// the previous row.
     private func values(isFirst: Bool) -> [ExpressionSyntax] {
         let fields: [ExpressionSyntax] = columns.map { column($0) }
         let own: ExpressionSyntax = made(.array([made(.row(fields))]))
@@ -41,7 +46,8 @@ struct TrailSyntax: Sendable {
         }
     }
 
-    /// A part of the recursion with the columns of all its trails behind its own, which have these names.
+    /// Rewrites the base (`isFirst`) or the step, so that it returns its own columns, called `names`, and then the
+    /// columns of all trails.
     static func adding(to part: QuerySyntax, of table: CommonTableSyntax, _ names: [String], isFirst: Bool)
         throws(Failure) -> QuerySyntax
     {

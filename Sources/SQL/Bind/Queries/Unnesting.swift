@@ -1,8 +1,10 @@
 internal import Dataflow
 
-// Decorrelates sub-queries. A correlated sub-query reads values of the outer query's row, but operators cannot run a
-// query again for each row. So the sub-query is rewritten into one plan that computes its result for all outer values
-// at once, and that can be joined to the outer rows.
+// A correlated sub-query reads values of the outer query's row, as `(SELECT max(price) FROM items WHERE order_id =
+// o.id)` reads `o.id`. These values are its *correlations*. Operators cannot run a query again for each row. So this
+// file *unnests* the sub-query: it rewrites it into one plan that computes the result for all outer values at once,
+// here by grouping by `order_id`. That plan *carries* the outer values as extra columns, by which `SubqueryPlacement`
+// or a LATERAL join then joins it to the outer rows.
 
 /// A correlated plan without its correlations. It has the plan's own columns, and then a column for each outer value
 /// that it reads. The latter shows for which outer value a row is valid.
@@ -156,7 +158,8 @@ struct Unnesting {
         }
         result.plan = .filtered(.cross(inner.plan, domain(known + missing), location: -1), same)
         for (place, outer) in known.enumerated() where identity(of: outer).map(missing.contains) ?? false {
-            // The carried column only equals the outer value. Now the value itself is there.
+            // The carried column was only equal to the outer value, and might print differently. The join has brought
+            // in the value itself, so that is carried from here on.
             result.carried[place] = Unnested.Carried(outer: outer, column: types.count + place, isStrict: false)
         }
         for (index, outer) in missing.enumerated() {

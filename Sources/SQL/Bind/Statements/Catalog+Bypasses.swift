@@ -1,8 +1,10 @@
 package import Dataflow
 
-// Refuses constraints that could not be enforced. Constraints are checked only where statements and pushes write a
-// table. If rows can reach the table in another way (a *bypass*), through a connector or through a second table on the
-// same topic, the constraint would promise what nothing checks.
+// Dataprism checks a table's constraints only when rows are written by SQL statements or by HTTP requests (*pushes*).
+// Rows can also arrive unchecked: from a connector, such as a Kafka source, or through a second table that shares the
+// same *topic*, the table's part of the log of records. With such a *bypass*, a constraint would promise what nothing
+// checks. This file refuses new constraints and new tables that would create that situation, and lists the unenforced
+// constraints that older software accepted. It also compiles a CHECK for callers outside the compiler.
 
 extension Catalog {
     /// Refuses a constraint that needs the rows of `table`, if these come from a connector or through another table.
@@ -22,7 +24,7 @@ extension Catalog {
     /// Says how rows can reach the table without any check of its constraints. nil if they cannot.
     func bypass(of table: Relation) -> String? {
         guard let schema: TableSchema = table.schema, !table.isTemporary else { return nil }
-        // In the first releases, a table that gets pushes could have no connector, or the connector `log`.
+        // In the first software versions, a table that gets pushes could have no connector, or the connector `log`.
         if !["http", "log", ""].contains(schema.connector) {
             return "the rows of \"\(table.name)\" come from connector \"\(schema.connector)\""
         }
@@ -30,8 +32,8 @@ extension Catalog {
         return isShared ? "\"\(table.name)\" shares topic \"\(schema.topic)\" with another table" : nil
     }
 
-    /// The constraints and unique indexes that a release up to 0.6.0 has accepted although rows can bypass them. Each
-    /// name has the reason why it is not enforced.
+    /// The constraints and unique indexes that Dataprism up to 0.6.0 accepted although rows can bypass them. The result
+    /// maps each name to the reason why it is not enforced.
     package func unenforcedRules(of relation: Relation) -> [String: String] {
         guard relation.inactive == nil else { return [:] }
         var reasons: [String: String] = [:]

@@ -1,7 +1,12 @@
 internal import Dataflow
 
-/// Binds the constraints of a table: UNIQUE, CHECK and foreign keys. It checks each against the table's columns and the
-/// table that it refers to, and gives it the name that PostgreSQL would.
+/// Turns the UNIQUE, CHECK and foreign key constraints that a statement declares into the `Constraint` values that the
+/// catalog stores with the table. It checks each against the table's columns and the table that it refers to, and gives
+/// it the name that PostgreSQL would. It refuses a constraint that rows could *bypass*, as rows from a connector do,
+/// which nothing checks. When the statement redefines a table, the previous definition is the *old version*, and
+/// constraints that it already had are treated more leniently.
+///
+/// The file also lists PostgreSQL's storage parameters, which CREATE TABLE accepts and ignores.
 struct ConstraintBinder {
     /// The table, with the constraints that have been bound so far.
     private(set) var table: Relation
@@ -94,7 +99,8 @@ struct ConstraintBinder {
         }
     }
 
-    /// Earlier releases accepted constraints that could be bypassed. A new version of such a table may keep them.
+    /// Earlier software versions accepted constraints that could be bypassed. A new version of such a table may keep
+    /// them.
     private func wasBypassable(_ name: String) -> Bool {
         guard let old: Relation = catalog.replaced.flatMap({ catalog[$0] }),
             let former: Constraint = old.constraints?.first(where: { DerivedName.fitting($0.name) == name }),
@@ -210,7 +216,8 @@ struct ConstraintBinder {
                         : DerivedName.fitting(own.name) == name)
             })
         {
-            // Early releases enforced no foreign keys, and their statements do not say so.
+            // Early software versions enforced no foreign keys, and the statements that they stored do not say NOT
+            // ENFORCED.
             guard same.isEnforced == true || Self.statesEnforcement(old) else {
                 return
             }

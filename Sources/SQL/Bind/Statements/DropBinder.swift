@@ -1,6 +1,9 @@
 package import Dataflow
 
-/// Binds DROP statements. It finds everything that must be dropped, and lists dependents before what they depend on.
+/// Works out what a DROP statement removes. It resolves the names, refuses the drop if other objects depend on them and
+/// CASCADE is missing, and returns all relations to drop, dependents first. The list includes sequences that a table
+/// owns, and *inactive versions*: the old or not yet active copies of a table or view that a release (a deployed change
+/// of the pipeline's SQL) keeps beside the active one.
 package enum DropBinder {
     static func bind(_ drop: DropSyntax, catalog: Catalog) throws(Failure) -> [RelationID] {
         var named: [Relation] = []
@@ -17,7 +20,8 @@ package enum DropBinder {
         }
         let order: [RelationID] = withDependents(named.map(\.id), catalog)
         let ids = Set(named.map(\.id))
-        // The old versions of a release go with what they read.
+        // Old versions that a release has kept need no CASCADE. They are dropped together with the relations that they
+        // read.
         if !drop.cascade, let extra = order.last(where: { !ids.contains($0) && !catalog.isFormerVersion($0) }),
             let dependent = catalog[extra]
         {
@@ -33,7 +37,8 @@ package enum DropBinder {
             + owned.filter { catalog.tables(using: $0).allSatisfy { ids.contains($0.id) } }.sorted()
     }
 
-    /// A table's other version goes with it. Otherwise it would keep the topic from a new table of that name.
+    /// Adds the inactive versions of the dropped tables. If one stayed, a new table of the same name could not get its
+    /// topic (its part of the log).
     static func withOtherVersions(_ ids: [RelationID], _ catalog: Catalog) -> [RelationID] {
         // A statement that still runs removes its own versions.
         let inUse: [RelationID] = catalog.releases.open.filter(\.isAutomatic).flatMap(\.ids)

@@ -1,9 +1,12 @@
 internal import Dataflow
 
-/// Refuses to let rows wait for a watermark that input without records would hold back for ever.
+/// A view that closes time windows waits for its table's *watermark*: the event time that all of the table's partitions
+/// or files have reached. A partition that stays silent, or a file that has ended, would stop the watermark for ever.
+/// For an ordinary table, Dataprism then writes a special record into its log, which lets the watermark pass. An
+/// *external* table is read in place and has nothing in the log, so that remedy is missing.
 ///
-/// A watermark passes a silent partition or a finished file only by a mark in the table's topic, and an external table
-/// has no topic in the log. See docs/decisions/0134-history-and-finished-input.md.
+/// This check therefore refuses a new view or sink that waits for such a table's watermark, unless the table accepts
+/// the risk with `idle_timeout = 'none'`. See docs/decisions/0134-history-and-finished-input.md.
 enum ExternalWatermarks {
     /// With this `idle_timeout`, an external table states that its watermark may wait for all its partitions.
     static let noTimeout: String = "none"
@@ -15,7 +18,7 @@ enum ExternalWatermarks {
             watched.count > 1
             || nodes.contains { if case .gate(let gate) = $0.kind { gate.kind == .waits } else { false } }
         for id in watched.sorted() {
-            // Views over the tables of earlier releases must still compile.
+            // Views over tables that earlier software versions created must still compile.
             guard let table = catalog[id]?.schema, table.isExternal, table.rules.refusesUnsafeDefinitions,
                 table.options["idle_timeout"] != noTimeout, let danger = danger(of: table, hasPartners: hasPartners)
             else { continue }

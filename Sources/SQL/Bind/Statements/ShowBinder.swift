@@ -84,6 +84,7 @@ enum ShowBinder {
 }
 
 extension Catalog {
-    /// The relations that lists show. Versions of a release that do not serve are left out.
+    /// The relations that lists show. Inactive versions, which a deployed change keeps beside the active ones, are left
+    /// out.
     package var listed: [Relation] { shown.filter { $0.inactive == nil } }
 }

@@ -1,8 +1,9 @@
 internal import Dataflow
 
-// Binds CREATE OR REPLACE VIEW for a view that is not materialized. If only plain views read it, one change of the
-// catalog drops them all and creates their successors. If materialized views or sinks read it, their results change
-// too, so the statement becomes a *release*, which deploys new versions of them.
+// Compiles CREATE OR REPLACE VIEW for a plain view, one that is not materialized. Other relations may be built on the
+// view, and must then read the new definition. If only plain views read it, one change of the catalog drops them all
+// and creates them again. If materialized views or sinks read it, their stored results change too. The statement then
+// becomes a *release*: a deployment that builds new versions of them beside the old ones, and then switches over.
 
 extension StatementBinder {
     func createOrReplace(_ view: CreateViewSyntax) throws(Failure) -> BoundStatement {

@@ -1,8 +1,12 @@
 internal import Dataflow
 
-/// Gives the new version of a view the operators that are stored for its previous version, whichever release of
-/// Dataprism planned them, so that the new version can take over their state. If the log no longer has the records,
-/// keeping the state matters more than getting a better plan.
+/// When a user redeploys a materialized view whose query still means the same, the new version should take over the old
+/// version's operator state, such as its running sums. That state may be irreplaceable, because the log may have
+/// deleted the records that it was computed from. But the state fits only the operators that built it, and today's
+/// planner may choose different ones than the software that planned the old version.
+///
+/// This type checks that both versions mean the same (`init`), and then gives the new version copies of the operators
+/// stored for the old one (`carried`), even if a fresh plan would be better.
 struct StoredPlan {
     private let old: Relation
     private let catalog: Catalog
@@ -34,7 +38,7 @@ struct StoredPlan {
             equivalents = OperatorEquivalence(of: own, after: other, added: new.nodes + former.nodes, catalog)
             guard equivalents.isSamePlan(own, as: other) else { return nil }
         } catch {
-            // Today's rules refuse the old statement, so the new one is another.
+            // The compiler now refuses the old statement but has accepted the new one, so the two differ.
             return nil
         }
         self.old = old
@@ -79,7 +83,8 @@ struct StoredPlan {
             view.failureHold = planned.graph.nodes.first { $0.id == planned.relation.node }?.kind.failureHold
             new.graph.nodes[place].kind = .view(view)
         }
-        // What is known of the rows goes with the operators.
+        // The key and the other facts about the rows follow from the operators, so they are taken from the old version
+        // too.
         new.relation.key = old.key
         new.relation.isAppendOnly = old.isAppendOnly
         new.relation.eventTimes = old.eventTimes.map {

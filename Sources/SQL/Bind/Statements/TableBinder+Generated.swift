@@ -1,7 +1,8 @@
 internal import Dataflow
 
-// Binds and checks the generated columns of a new table (`GENERATED ALWAYS AS (…) STORED`). They are computed each time
-// a record is read, so their expressions must always give the same result.
+// Compiles and checks the generated columns of a new table (`GENERATED ALWAYS AS (…) STORED`), for `TableBinder`.
+// Dataprism computes such a column each time it reads a record from its log, so the expression must always give the
+// same result. The file also refuses generated columns where the table's connector or format cannot support them.
 
 extension TableBinder {
     static func generate(_ columns: inout [ColumnSchema], of create: CreateTableSyntax) throws(Failure) {

@@ -1,7 +1,11 @@
 internal import Dataflow
 
-/// Binds CREATE TABLE and CREATE SOURCE. It checks the options, the columns, the primary key, the event time and the
-/// topic, and returns the ``Deployment`` that creates the table.
+/// Compiles CREATE TABLE and CREATE SOURCE. It checks the options, the columns, the primary key and the *event time*
+/// (the column that says when a record happened), and chooses the *topic*, the part of Dataprism's log that holds the
+/// table's records. The result is a ``Deployment``: the table's catalog entry, and the operators that read its records.
+///
+/// The statement may also redefine an existing table (`catalog.replaced`). The result is then a new *version* of that
+/// table, which usually keeps the topic, and ``TableVersion`` works out how it reads the old records.
 enum TableBinder {
     static func bind(
         _ create: CreateTableSyntax, _ statement: String, catalog: Catalog, _ connectors: [ConnectorDescription]
@@ -96,7 +100,8 @@ enum TableBinder {
         if catalog.emptiesNewTables, options.source.isPushed, options.topic == nil, version == nil {
             deployment.beginsEmpty = true
         }
-        // Without a key, the copy would come on top of what a dropped table has left in the topic.
+        // A source that copies a database's table starts empty if it has no key. Otherwise the copied rows would be
+        // added to the records that a dropped table has left in the topic.
         if options.source.copiesTables, primaryKey.isEmpty, version == nil,
             OptionValues(schema, options.source).isOn("copy")
         {
@@ -369,7 +374,8 @@ enum TableBinder {
                     "table \"\(relation.name)\" of \"\(owner)\" reads topic \"\(schema.topic)\", and would show these records",
                     at: location, hint: "Drop that table, or name this one's topic with topic = '…'.")
             }
-            // The two would share their records, and nobody has asked for that.
+            // A renamed table still uses the topic of its former name. The new table would share its records, although
+            // the user has not asked for that.
             let firstName: String = other.lineage?.first?.label ?? other.name
             if relation.name != other.topic, [other.name, firstName].contains(other.topic),
                 !create.options.contains(where: { $0.name == "topic" })
@@ -461,8 +467,8 @@ extension TableSchema {
 }
 
 extension TableSchema {
-    /// Notes whether the log will tell the end of the table's first load, and the order of its commits. A new version
-    /// of a table has the records of the former one, so it expects what that has expected.
+    /// Notes whether the source will write into the log where its first load ends, and the order of its commits. A new
+    /// version of a table reads the former version's records, so it keeps that version's settings.
     fileprivate mutating func expectMarks(
         of source: ConnectorDescription.Source, after old: TableSchema?, _ catalog: Catalog
     ) {

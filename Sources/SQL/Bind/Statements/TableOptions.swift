@@ -1,6 +1,10 @@
 internal import Dataflow
 
-/// The options in a table's `WITH (…)`, checked against the connectors' descriptions.
+/// Reads and checks the options of a CREATE TABLE or CREATE SOURCE, such as
+/// `WITH (connector = 'kafka', format = 'csv')`, for ``TableBinder``. A *connector* is the code that reads one kind of
+/// external system, and each describes the options that it takes. This type finds the connector, checks the options
+/// against its description, and works out the format, the storage and the event-time settings. `OptionCheck`, below,
+/// has the checks that sinks use too.
 ///
 /// For an unknown name, the error suggests the nearest known one. For an invalid value, it says what is allowed.
 struct TableOptions {

@@ -1,11 +1,13 @@
 internal import Dataflow
 
-// Carries the rules for event times over to a new version of a table, when that version is bound. The new version must
-// accept and refuse old records as the previous one did, even if it states another time column or lateness.
+// A table with an *event time* column refuses records that arrive more than its *lateness* out of order. When a user
+// changes that column or the lateness, a new version of the table reads the same stored records again. It must accept
+// and refuse them as the previous version did, or past rows would appear or vanish. So `TableBinder` calls this file to
+// copy the previous version's rules (`TimeRule`) into the new version, adjusted to its columns.
 
 extension TableSchema {
-    /// Lets this new version judge records as the version before it does. Its own rule begins when it serves.
-    /// It must have its ``lineage``.
+    /// Makes this new version judge existing records by the rules of `former`. The rule that it states itself applies
+    /// only once it becomes the active version. Its ``lineage`` must already be set.
     mutating func takeTimeRules(from former: TableSchema) {
         guard let lineage, judgesRecords else { return }
         let keepsColumn: Bool = lineage.timeName != nil

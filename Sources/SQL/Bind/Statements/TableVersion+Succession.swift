@@ -1,8 +1,10 @@
 internal import Dataflow
 
-// Handles the changes of a table's columns under which every old record keeps its *verdict*, that is, stays accepted or
-// refused: an added, renamed or dropped column, a dropped NOT NULL, and another default. The new version of the table
-// then judges old records by the columns of their time. See `Succession`.
+// When a table's columns change, a new version of the table reads the same records from the log. Each old record had a
+// *verdict*: it was accepted or refused. Many changes need not alter any verdict: an added, renamed or dropped column,
+// a dropped NOT NULL, or another default. This file decides whether a change is of that kind. If so, it gives the new
+// version a *schema version* for each earlier set of columns, which judges old records by the columns of their time and
+// converts the accepted ones to the new columns. See `Succession`.
 
 extension TableVersion {
     /// Whether every old record keeps its verdict under this change. That includes a change that leaves the columns as
@@ -20,8 +22,8 @@ extension TableVersion {
     private func keepsVerdicts(ofColumn index: Int) -> Bool {
         let column: ColumnSchema = new.columns[index]
         guard let origin: Int = origins[index] else {
-            // Until the switch, records would be read by the former columns, which ignore a field that had another
-            // meaning.
+            // Until the new version becomes active, records are read by the former columns. These ignore a field whose
+            // name once had another meaning.
             let takenNames: [String] = (was.lineage?.retired ?? []) + reused + was.columns.map(\.name)
             if isCopied, takenNames.contains(where: { $0.lowercased() == column.name.lowercased() }) { return false }
             return column.generated == nil && (column.isNullable || column.defaultValue != nil)
@@ -53,7 +55,8 @@ extension TableVersion {
         }
     }
 
-    /// A file says how all records are read, so its new default also holds for old records that lack the field.
+    /// Whether a column's changed default also applies to old records that lack the field. It does if the change comes
+    /// from a file of definitions, which says how all records are read, and not from ALTER TABLE.
     private func givesOldRowsItsDefault(_ index: Int) -> Bool {
         !isAltered && origins[index].map { was.columns[$0].defaultValue != new.columns[index].defaultValue } == true
     }

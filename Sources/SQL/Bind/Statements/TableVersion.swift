@@ -1,19 +1,25 @@
 internal import Dataflow
 
-/// Works out how a changed table follows its previous version. Both read the same topic, so the new version must know
-/// how to read the old records. This type matches the new columns with the old ones, and derives the new version's
-/// ``Lineage`` and the state that it can inherit.
+/// When a user changes a table, by ALTER TABLE or by deploying a new definition, Dataprism makes a new *version* of it.
+/// The records already in the log are not rewritten, so the new version must be able to read records that were written
+/// for the old columns. ``TableBinder`` uses this type to work that out.
+///
+/// It matches each new column with the old column that it comes from, its *origin*. From that it derives the
+/// ``Lineage``, which says how to read the records of each earlier set of columns (a *schema version*), and the
+/// ``Inheritance``, which says how to take over the old version's stored rows.
 struct TableVersion {
     let old: Relation
     let was: TableSchema
     let new: TableSchema
+    /// For each new column, the index of the old column that it comes from. nil for an added column.
     let origins: [Int?]
     /// Whether the change comes from `ALTER TABLE`, under which existing rows keep their values. Otherwise it comes
     /// from a file of definitions, which says how all records are read.
     let isAltered: Bool
     /// Whether all nodes know ``Succession``.
     let mayKeepVerdicts: Bool
-    /// Whether old records are to be judged by the new columns, although they could keep their verdicts.
+    /// Whether old records are to be accepted or refused anew by the new columns, although the earlier decisions could
+    /// stay.
     let judgesAgain: Bool
     /// Whether its source copies a database's table, and so fills a new column before the new version serves.
     let isCopied: Bool
@@ -164,7 +170,8 @@ struct TableVersion {
     }
 
     var keepsKey: Bool { new.primaryKey.map { origins[$0] } == was.primaryKey }
-    /// Whether it has another key, and gets copies of the present rows if the records would not give these.
+    /// Whether the primary key changes, and the new version is given copies of the present rows in case the old records
+    /// would not yield these rows.
     private var startsFromRows: Bool {
         !keepsKey && mayKeepVerdicts && new.options["storage"] != "virtual"
             && new.primaryKey.allSatisfy { origins[$0] != nil }
@@ -240,7 +247,7 @@ struct TableVersion {
         }
     }
 
-    /// Says what the new version keeps of deleted records.
+    /// Records in `table` what it takes over from the old version, including rows whose records the log has deleted.
     func inherit(_ table: inout Relation) {
         var successor = Inheritance(from: old.id, sequence: old.sequence)
         successor.keepsTimes = keepsTimes
@@ -261,7 +268,8 @@ struct TableVersion {
                 successor.rows?.required[place] = column.name
             }
         }
-        // A version of the same transaction never runs.
+        // If the old version was made in the same transaction, it never runs. The new version then inherits from the
+        // version before it.
         if old.sequence == 0, let first: Inheritance = old.inheritance {
             let rows: Inheritance.Rows? = successor.rows.flatMap { rows in
                 first.rows.map { earlier in

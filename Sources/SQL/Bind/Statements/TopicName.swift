@@ -1,12 +1,15 @@
 package import Dataflow
 
-/// Chooses the topic in the log that holds a new table's records. Usually it has the table's name. But that name may be
-/// taken, or may not be valid for a topic, and a new version of a table normally keeps the old version's topic.
+/// Each table's records are stored in a *topic*, a named part of Dataprism's log. This type chooses the topic when a
+/// table is created or redefined. Usually the topic has the table's name. But another table may use that topic already,
+/// the name may not be valid for a topic, and a redefined table (a new *version*) normally keeps its old topic. The
+/// type also words the notice that tells the user about an unexpected choice.
 package enum TopicName {
     private static let bytesMax: Int = 200
 
-    /// A new version keeps the topic. But virtual topics are read for their table's columns, so other ones need their
-    /// own.
+    /// Chooses the topic of a new table or version. A new version keeps the topic of `old`. But a virtual topic, whose
+    /// records are read in place from another system, is read for its table's columns, so a version with other columns
+    /// needs its own.
     static func of(
         _ table: NameSyntax, _ options: TableOptions, _ columns: [ColumnSchema], after old: TableSchema?,
         _ catalog: Catalog
@@ -26,12 +29,12 @@ package enum TopicName {
 
     /// Returns the table's full name, if a topic can have that name and no other table has that topic.
     static func of(_ table: NameSyntax, _ options: TableOptions, _ catalog: Catalog) -> String {
-        // That topic is in another system, which knows no schemas.
+        // A Kafka source's topic is in Kafka, which knows no SQL schemas.
         if options.connector == "kafka" { return table.name }
         let name: String = valid(table.text)
         let others: [Relation] = catalog.relations(with: .topic(name))
-        // Pushes to the new table's name would reach a user who has chosen that topic. `TableBinder` refuses the table
-        // then.
+        // If a user has explicitly chosen this topic for another table, records sent to the new table's name would
+        // reach that user. The name is then kept, so that `TableBinder` refuses the new table.
         let isClaimed: Bool = others.contains { other in
             other.owner != nil && other.schema.map { valid($0.lineage?.first?.label ?? $0.name) } != name
         }

@@ -1,7 +1,9 @@
 internal import Dataflow
 
-/// Compiles CREATE VIEW, CREATE MATERIALIZED VIEW and ad-hoc queries. It binds the query with ``QueryBinder``,
-/// optimises the plan, and turns the plan into operators with ``Lowering``.
+/// Compiles a query from its parsed SQL to a graph of operators, for CREATE VIEW, CREATE MATERIALIZED VIEW and one-time
+/// (*ad-hoc*) queries. It resolves the query with ``QueryBinder``, optimises the logical plan, and turns that plan into
+/// operators with ``Lowering``. For a view it returns a ``Deployment``, the catalog entry together with the operators
+/// to start. For an ad-hoc query it returns a ``QueryPlan`` to run once.
 enum ViewBinder {
     // MARK: views
 
@@ -61,7 +63,8 @@ enum ViewBinder {
             return (Deployment(relation: relation, graph: Graph()), lowering)
         }
         var key = result.bestKey ?? []
-        // Another order of joins may show another key. Sinks and subscribers know the old one.
+        // Planning the joins in another order may yield another key. Sinks and subscribers know the old key, so it is
+        // kept.
         if catalog.replans, let old: Relation = catalog.replaced.flatMap({ catalog[$0] }),
             !key.isEmpty || !lowering.hasFullJoin
         {

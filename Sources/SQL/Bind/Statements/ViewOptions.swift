@@ -1,7 +1,14 @@
 internal import Dataflow
 
-/// Reads the options of a materialized view from its `WITH (…)` and from `EMIT ON WINDOW CLOSE`, and adds the operators
-/// that they call for, such as those that show a window only once it is closed.
+/// Reads the options of CREATE MATERIALIZED VIEW from its `WITH (…)` and from `EMIT ON WINDOW CLOSE`, and adds the
+/// operators that they call for. ``ViewBinder`` uses it while compiling the view. Three options change which rows the
+/// view shows:
+/// - `EMIT ON WINDOW CLOSE` shows a time window only once it is closed, so that no more records can enter it.
+/// - `keep` removes a window some time after it has closed.
+/// - `partial` shows results even though an input row has failed, or still waits for the *answer* of a recorded
+///   function (a call of an external model or service). By default such results are held back.
+///
+/// The file also parses `EMIT ON WINDOW CLOSE`, and warns of a view whose windows close only when later records arrive.
 struct ViewOptions {
     private(set) var memory: Int?
     private(set) var freshness: Int64?
@@ -10,7 +17,7 @@ struct ViewOptions {
     private var isPartial: Bool = false
     /// Whether results of aggregates or ranks wait for answers.
     private(set) var holdsResults: Bool = false
-    /// The dead letters that hold the whole view. nil if none do.
+    /// The failed rows that hold back the whole view. nil if none can.
     private(set) var failureHold: FailureHold?
     /// For how many microseconds a closed window stays.
     private var keep: (length: Int64, location: Int)?

@@ -1,9 +1,10 @@
 package import Dataflow
 
-// Generates the SQL with which a session enforces unique keys and foreign keys: queries that look for duplicate or
-// missing values, and the writes of actions such as ON DELETE CASCADE. The session passes the values to check as the
-// rows of a table of WITH, each value once, in the first columns. The file also has the queries that check existing
-// rows against a new constraint.
+// After a write, the client's session must check unique keys and foreign keys, and it does so by running ordinary SQL.
+// This file generates and compiles that SQL: queries that look for duplicate or missing values, and the writes of
+// actions such as ON DELETE CASCADE. The session supplies the values to check as the rows of a WITH table named
+// `_dataprism_given`, each value once, in the first columns. The file also has the queries that check a table's
+// existing rows against a new constraint.
 
 extension TableKey {
     fileprivate static let given: String = "_dataprism_given"

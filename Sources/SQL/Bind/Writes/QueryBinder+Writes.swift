@@ -1,8 +1,10 @@
 internal import Dataflow
 
-// Helpers for the queries inside INSERT, UPDATE and DELETE. `WriteBinder` expresses each part of a write, such as
-// RETURNING, as a query. Some of these read *given rows*, which the session supplies when the statement runs, each with
-// its position. The file also converts values to the types of the columns that they are assigned to.
+// `WriteBinder` compiles INSERT, UPDATE and DELETE by expressing each part of the write as a query. For example,
+// RETURNING becomes a query over the rows that were just written. Such rows are in no table yet: they are *given rows*,
+// which the session supplies when the statement runs, each with its position (its *place*). This file lets queries read
+// given rows, and has shortcuts for building their syntax. It also converts values to the types of the columns that
+// they are assigned to, and notes the tables that FOR UPDATE locks.
 
 extension QueryBinder {
     /// Lets ``FromSyntax/given`` stand for rows that the session gives: these columns, and then each row's place.

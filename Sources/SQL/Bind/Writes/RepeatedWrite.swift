@@ -1,10 +1,12 @@
 package import Dataflow
 
-/// A prepared write of at most one row, in a form that runs for many lists of arguments at once.
+/// Client libraries load data by executing one prepared statement, such as `INSERT INTO t VALUES ($1, $2)`, thousands
+/// of times. Running each execution separately is slow. This type is such a statement's plan, rewritten so that each
+/// parameter is a column and each execution a row, so one pass handles them all. It exists only for an INSERT, UPDATE
+/// or DELETE of at most one row.
 ///
-/// Drivers load rows by sending one statement again and again. Here each parameter is a column, so one pass serves them
-/// all. The result equals that of the single statements as long as no two of them meet the same row. The session sees
-/// to that. See docs/decisions/0141-pipelines.md.
+/// The result equals that of the single statements as long as no two of them touch the same row, which the session that
+/// runs them ensures. See docs/decisions/0141-pipelines.md.
 package struct RepeatedWrite: Sendable {
     /// A query of filters and projections, over rows that have the arguments behind their own columns.
     package struct Steps: Sendable {

@@ -1,8 +1,11 @@
 package import Dataflow
 
-/// The columns or expressions of a table that a constraint compares: a unique key, or one side of a foreign key. They
-/// are kept both as SQL and bound, so that a write can compute the key's values and look them up. A row with a NULL in
-/// the key equals no other row, unless ``hasEqualNulls`` is set.
+/// To enforce a unique key or a foreign key, a write must compute the key's values for each row and look them up in a
+/// table. A `TableKey` describes such a key: the columns or expressions of a unique constraint or index, or of one side
+/// of a foreign key. They are kept both as SQL text, for the generated look-up queries, and compiled, to compute the
+/// values. A row with a NULL in the key equals no other row, unless ``hasEqualNulls`` is set.
+///
+/// The file also has ``ForeignKey``, a pair of such keys, and finds the keys of a table in the catalog.
 package struct TableKey: Sendable {
     /// The name of the key's constraint or index.
     package let name: String
@@ -102,7 +105,8 @@ extension Relation {
             TableKey($0, $0.columns, of: self)
         }
         for index in indexes ?? [] where index.isUnique {
-            // Earlier releases took any expression, and said that they would not enforce it.
+            // Earlier software versions accepted any expression, and said that they would not enforce it. Such an index
+            // is skipped.
             do { all.append(try TableKey(index, of: self)) } catch { continue }
         }
         return all

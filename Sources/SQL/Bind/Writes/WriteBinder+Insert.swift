@@ -1,7 +1,9 @@
 internal import Dataflow
 
-// Binds INSERT and COPY FROM to a `WritePlan`. It matches the values with the table's columns, fills in defaults and
-// identity columns, and plans ON CONFLICT.
+// Compiles INSERT and COPY FROM into a `WritePlan`, which the client's session then runs. It matches the values with
+// the table's columns, fills in defaults and identity columns, and plans ON CONFLICT. The result's `Rewrite` says how
+// each source row becomes a row of the table. The *arbiters* are the unique keys on which ON CONFLICT detects a
+// conflict.
 
 extension WriteBinder {
     func insert(_ syntax: InsertSyntax) throws(Failure) -> WritePlan {

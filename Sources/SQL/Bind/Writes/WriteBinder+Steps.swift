@@ -1,7 +1,9 @@
 internal import Dataflow
 
-// Binds the statements that consist of several writes: MERGE, and those with INSERT, UPDATE or DELETE in their WITH.
-// Each part becomes a *step* of the `WritePlan`, and later parts read the rows that earlier steps return.
+// Compiles the statements that consist of several writes: MERGE, and those with INSERT, UPDATE or DELETE in their WITH,
+// as in `WITH gone AS (DELETE … RETURNING *) INSERT INTO archive SELECT * FROM gone`. Each part becomes a *step* of the
+// `WritePlan`. The session runs the steps in order, and later parts read the rows that earlier steps return. `bind` is
+// the entry point for all writes, including those with a single part.
 
 extension WriteBinder {
     /// Each write in WITH becomes a step, and its table stands for the rows that the step returns.

@@ -1,7 +1,12 @@
 package import Dataflow
 
-/// Binds the statements that change rows, such as INSERT, UPDATE, DELETE, MERGE and TRUNCATE, to a ``WritePlan``. This
-/// file has UPDATE, DELETE, TRUNCATE and CREATE TABLE AS, and the parts that they share with INSERT.
+/// Compiles the statements that change rows into a ``WritePlan``, which the client's session then runs. It finds the
+/// target table, checks that the client may write it, and builds queries that find the old rows and compute the new
+/// ones. This file has UPDATE, DELETE, TRUNCATE, CREATE TABLE AS and EXPLAIN of writes, and the parts that INSERT and
+/// MERGE share with them, such as RETURNING.
+///
+/// A table is stored as an append-only log of records. With a primary key, a new record replaces its key's row. Without
+/// one, rows can be changed only by an *amendment*, a correction that cancels records by their partition and offset.
 struct WriteBinder {
     let statement: StatementBinder
 
@@ -83,7 +88,7 @@ struct WriteBinder {
         guard var schema: TableSchema = relation.schema else { preconditionFailure("\(relation.name) is no table") }
         (schema.name, schema.id) = (relation.name, relation.id)
         let pushed: [String] = statement.connectors.filter { $0.source?.isPushed == true }.map(\.name)
-        // An amendment mends any history, wherever it came from.
+        // An amendment can correct the records of any table, even one that a connector fills.
         let amends: Bool = schema.primaryKey.isEmpty && ["update", "delete from"].contains(action)
         guard pushed.contains(schema.connector) || amends else {
             let verb: String = action.prefix { $0 != " " }.uppercased()

@@ -9,7 +9,7 @@ package struct WritePlan: Sendable {
         case create = "CREATE TABLE AS"
     }
 
-    /// A statement that answers otherwise than its verb.
+    /// Marks a statement whose reply to the client differs from the usual one for its `verb`.
     package enum Form: Sendable {
         /// MERGE and a query have no targets, and write only in their steps. A query's rows are those of
         /// ``WritePlan/returning``.
@@ -55,11 +55,13 @@ package struct WritePlan: Sendable {
     /// What an INSERT does with a row whose key is there already.
     package enum Conflict: Sendable {
         case nothing
-        /// Its query is given the old row, the new one, and the new one's place. It carries that place.
+        /// ON CONFLICT DO UPDATE. Its query is given the old row, the new row and the new row's position, and passes
+        /// that position on.
         case update(Rewrite)
     }
 
-    /// What its queries scan for the rows that the session gives them.
+    /// The name under which the plan's queries scan rows that the session supplies at run time, such as the written
+    /// rows for RETURNING.
     package static let given: RelationID = "_dataprism.given"
 
     package let verb: Verb
