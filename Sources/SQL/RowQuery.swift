@@ -1,7 +1,8 @@
 internal import Dataflow
 
-/// A request for rows of one relation, for callers that have names and values instead of SQL text. It becomes a syntax
-/// tree directly, so no name or value is ever read as SQL. Only ``condition`` is parsed.
+/// A request for rows of one table or view, for code that has names and values instead of SQL text, such as the
+/// parameters of an HTTP request. Pasting these into SQL would risk injection. So this type builds the syntax tree of a
+/// SELECT directly, and no name or value is ever read as SQL. Only ``condition`` is parsed.
 package struct RowQuery: Sendable {
     package var relation: String
     /// The columns to return. Empty means all columns.
@@ -85,7 +86,7 @@ package struct RowQuery: Sendable {
     }
 }
 
-/// Names in statements that must be text, such as those for another process.
+/// Helpers for code that has to write SQL as text, for example to send it to another process. They quote names safely.
 package enum SQLText {
     /// The name in double quotes, with its own quotes doubled. This works by bytes, because a quote before a combining
     /// mark is still a quote.

@@ -1,7 +1,9 @@
 internal import Dataflow
 
-/// Lets the code that edits definitions work on a function whose body is a quoted string. References and edits then
-/// concern the value of that string, and the edited body is quoted again.
+/// Renaming a table or a column means editing the stored SQL of everything that names it. A function may have its body
+/// in a quoted string, as in `AS 'SELECT … FROM orders'`, where the names cannot be edited directly. This extension
+/// gives the editing code the unquoted body, and puts the edited body back between quotes. It also tells whether a
+/// function declares the columns of its result.
 extension DefinitionSyntax {
     private var quotedBody: (range: Range<Int>, start: Int, text: String)? {
         guard case .function(let function) = body else { return nil }
@@ -13,7 +15,8 @@ extension DefinitionSyntax {
         if case .function(let function) = body { !function.outputs.isEmpty } else { false }
     }
 
-    /// The text in which the names of the query stand at the locations that the tree has for them.
+    /// The text to which the tree's locations of names refer. That is the statement itself or, for a quoted body, the
+    /// unquoted body after as many blanks as the statement has bytes before it.
     var sourceOfNames: SourceText {
         quotedBody.map { SourceText(String(repeating: " ", count: $0.start) + $0.text) } ?? source
     }

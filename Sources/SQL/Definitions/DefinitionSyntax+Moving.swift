@@ -1,10 +1,12 @@
 internal import Dataflow
 
-// Rewrites a CREATE statement so that the relations which it names lie in another schema. The rest of the user's text
-// stays as it was written.
+// To try out a change of the pipeline, a user can have its tables and views created a second time in another schema.
+// Their CREATE statements must then name that schema: `shop.orders` becomes `trial.orders`. This file makes that edit
+// for `ReleaseDraft+Copy.swift`. The rest of the user's text stays as it was written.
 
 extension DefinitionSyntax {
-    /// The statement in which these names have another schema, wherever they are written with one.
+    /// Returns the statement with `schema` as the schema of each relation in `names`. A name that is written without a
+    /// schema stays as it is.
     package func text(moving names: Set<String>, to schema: String) -> String {
         // In `schema.table.column`, the first two parts name a relation.
         let columns: [Int] = nodes(ExpressionSyntax.self).map(\.location).filter {

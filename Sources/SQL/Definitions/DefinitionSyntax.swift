@@ -1,7 +1,11 @@
 internal import Dataflow
 
-/// The syntax tree of a CREATE statement, together with its text. No name in the tree is resolved yet, so statements
-/// can be inspected, ordered and compared without a catalog.
+/// The syntax tree of a CREATE statement, together with its text.
+///
+/// Dataprism must often inspect a CREATE statement before it can compile it: the statements of a pipeline file, for
+/// example, name tables that do not exist yet. This type needs no catalog, because it resolves no name. It gives the
+/// statement's kind, query and options, lists the names that the statement mentions, so that statements can be ordered
+/// by their dependencies, and tells whether two statements differ in more than their formatting.
 package struct DefinitionSyntax {
     enum Body {
         case table(CreateTableSyntax)
@@ -105,7 +109,7 @@ package struct DefinitionSyntax {
         let role: Role
     }
 
-    /// The names that a binder would look up, for those who have no catalog to bind the statement against.
+    /// The names in the statement that compiling it would look up in the catalog.
     var mentions: [Mention] {
         let commonTables = Set(nodes(CommonTableSyntax.self).map(\.name))
         var arguments: [NameSyntax] = []
@@ -116,7 +120,8 @@ package struct DefinitionSyntax {
         }
         for case .function(let function, _, let location) in nodes(FromSyntax.self) {
             calls += function.calls.map { ($0.name, location) }
-            // The first argument of a window is a relation. So is that of a processor, which only a node knows.
+            // The first argument of a window function such as `tumble` is a relation. So is that of a plug-in's
+            // processor, whose name is not known here. Hence the first argument of any call in FROM may be one.
             guard let input: ExpressionSyntax = function.calls.first?.arguments.first,
                 case .column(let qualifier, let name) = input.kind
             else { continue }
@@ -152,7 +157,8 @@ package struct DefinitionSyntax {
         SyntaxShape(of: body, in: source, references: references, ownName: header.name, ignoredOptions: ignoredOptions)
     }
 
-    /// A tree may be deeper than the caller's stack allows. nil if no compiler's thread is to be had.
+    /// Runs `body` on a thread with a large stack, because a tree may be deeper than the caller's stack allows. Returns
+    /// nil if no such thread is available.
     private func onDeepStack<Value>(_ body: () -> Value) -> Value? {
         do throws(Failure) { return try DeepStack.run { () throws(Failure) in body() } } catch { return nil }
     }

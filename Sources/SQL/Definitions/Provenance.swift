@@ -1,16 +1,18 @@
 internal import Dataflow
 
-/// Works out where the values of views come from, and which conditions their rows have met. ``ViewExposure`` uses this
-/// to check whether a view's new version reveals more than the old one.
+/// A view can hide data from its readers, for example by a filter or by showing only a sum of salaries. When the view
+/// is replaced, ``ViewExposure`` checks whether the new version reveals more. This type supplies the facts for that
+/// check: it follows a view's plan down to the tables, and finds which table columns each value comes from and which
+/// conditions the rows have met.
 ///
-/// A *read* is one occurrence of a table in a query. Each value gets a number according to how it is computed from the
-/// reads. So aliases, renamed columns and the views in between make no difference, while the two sides of a self-join
-/// do. Equal numbers stand for equal values, also across views.
+/// A *read* is one occurrence of a table in a query. A *term* is a value or a condition, described by how it is
+/// computed from the reads, and each distinct term gets a number. So aliases, renamed columns and the views in between
+/// make no difference, while the two sides of a self-join do. Equal numbers stand for equal values, also across views.
 struct Provenance {
-    /// One way from tables into a view. Each branch of a union is another.
+    /// One route by which rows of tables reach a view. Each branch of a union is a path of its own.
     struct Path {
         var columns: [Int]
-        /// The reads whose rows make up its rows. Those of `EXISTS` only stand in its conditions.
+        /// The reads whose rows make up the path's rows. A read inside `EXISTS` appears only in the conditions.
         var reads: Set<Int> = []
         var conditions: Set<Int> = []
         /// The conditions of outer joins, each with the reads whose values it keeps out.
@@ -133,7 +135,8 @@ struct Provenance {
         var most: Exposure = .computed
         switch term {
         case .aggregate(let call, _, let rows):
-            // The groups are not shown by their aggregates, and the rows are only where no argument is.
+            // An aggregate reveals its arguments, but not the columns that it is grouped by. If the arguments read no
+            // table, as in `count(*)`, it reveals only the presence of the rows.
             let arguments: Set<Int> = Term.aggregate(call, groups: [], rows: []).operands
             operands = arguments.allSatisfy { origins[$0].isEmpty } ? rows : arguments
             if [.count, .sum, .avg].contains(call.function) { most = .summary }

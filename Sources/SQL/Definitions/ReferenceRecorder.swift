@@ -1,9 +1,12 @@
 internal import Dataflow
 
-/// Collects the ``References`` of one text while the binder resolves its names. Ordinary statements are bound without one.
+/// To rename a column or to compare two versions of a view, Dataprism must know what each name in the stored SQL stands
+/// for. It finds out by running the binder, the compiler stage that resolves names, over that SQL with this recorder
+/// attached. The binder reports each relation, column, `*`, type and function that it resolves, and the recorder
+/// collects them as ``References``. Ordinary statements are bound without a recorder.
 ///
-/// The binder also resolves nodes that it has made itself, and binds some nodes twice. So a name counts only if the text
-/// has it at the node's location, and a second note for a location replaces the first.
+/// The binder also resolves syntax nodes that it has made itself, and binds some nodes twice. So a name counts only if
+/// the text has it at the node's location, and a second note for a location replaces the first.
 final class ReferenceRecorder {
     private(set) var references = References()
     private let source: SourceText
@@ -16,7 +19,8 @@ final class ReferenceRecorder {
         assumedChanges = Dictionary(changes.map { ($0.old.id, $0) }) { $1 }
     }
 
-    /// Notes a read, and returns its rows with the origins of their columns. nil if the text has no such name.
+    /// Notes that the query reads a relation. Returns the relation's rows, and its columns with their origins set.
+    /// Returns nil if the text has no such name.
     func note(_ relation: Relation, named name: NameSyntax, _ rows: Plan, _ columns: [Scope.Column])
         -> (plan: Plan, columns: [Scope.Column])?
     {

@@ -1,7 +1,8 @@
 package import Dataflow
 
-/// Describes how a relation's columns are renamed, added, dropped or reordered. The statements of the relation's
-/// readers are rewritten from this description, so that they keep their meaning.
+/// When a column of a table or view is renamed, added, dropped or moved, the stored SQL that reads this relation must
+/// be checked and rewritten so that it keeps its meaning. This type describes the change for that purpose: it has the
+/// relation as it was, and lists the new columns, each with its former index.
 package struct RelationChange {
     struct Column {
         let name: String

@@ -1,7 +1,8 @@
 internal import Dataflow
 
-/// Finds and renames the columns and types in a stored expression over one row of a relation: a check, a generated
-/// column, or the definition of an index.
+/// When a user renames a column or a type, the SQL that a table stores for its checks, generated columns and indexes
+/// must follow. This type parses one such text, such as `price > 0`. It lists and renames the columns and types in the
+/// text, and compares two texts regardless of their formatting.
 ///
 /// Such an expression has a single scope, so its tree alone says which words are columns, and no catalog is needed.
 struct RowExpression {

@@ -1,10 +1,14 @@
 internal import Dataflow
 
-/// A syntax tree in a form that can be compared: without its locations, and with what its names stand for in the place of
-/// these names. So blanks, comments, brackets, the spelling of a cast and the order of options make no difference.
+/// A syntax tree in a form that can be compared with `==`.
 ///
-/// The tree is read by reflection. A field that is added to a node therefore counts at once, and nobody can forget it here.
-/// That is the safe default: at worst, an unchanged definition is built again.
+/// When a user deploys a pipeline file again, a view that was only reformatted must not be rebuilt. So definitions are
+/// compared by their shapes. A shape leaves out the tree's text locations, and replaces each name by the catalog object
+/// or column that it stands for. Blanks, comments, brackets, the spelling of a cast and the order of options thus make
+/// no difference.
+///
+/// The tree is read by reflection. A field that is added to a node therefore counts at once, and nobody can forget it
+/// here. That is the safe default: at worst, an unchanged definition is built again.
 struct SyntaxShape: Equatable {
     private enum Atom: Equatable {
         case begin(label: String?)

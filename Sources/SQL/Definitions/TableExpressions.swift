@@ -1,9 +1,13 @@
 package import Dataflow
 
-/// The defaults, generated columns and checks of a CREATE TABLE statement, each of which can be bound under any settings.
+/// Keeps a table's defaults, generated columns and checks from changing their meaning with the session's settings.
 ///
-/// A table stores one time zone and one date style for its whole statement. This type finds out which expressions depend on
-/// them, so that a new version is read under settings that keep the meaning of all.
+/// `DEFAULT '01/02/2024 10:00'` means different moments under different time zones and date styles. A table stores one
+/// such pair of settings (a ``TextStyle``) for its whole CREATE statement. But `ALTER TABLE` and `LIKE` combine
+/// expressions that were written under different settings. This type compiles each expression under several settings
+/// and compares the results. So it can tell whether the settings matter, and find settings that keep the meaning of all
+/// expressions, if necessary after rewriting their constants in an unambiguous form. It also recovers the settings of
+/// old tables that stored none.
 struct TableExpressions {
     /// Where an expression stands.
     enum Owner: Hashable {
@@ -46,7 +50,8 @@ struct TableExpressions {
         style == other || keepMeaning(under: style) { if case .column = $0 { other } else { nil } }
     }
 
-    /// Whether each expression means under `style` what it does under its own settings. `ownStyle` gives nil to skip one.
+    /// Whether each expression means the same under `style` as under the settings that it was written with. `ownStyle`
+    /// gives these settings, or nil for an expression that need not be checked.
     func keepMeaning(under style: TextStyle, ownStyle: (Owner) -> TextStyle?) -> Bool {
         expressions.allSatisfy { owner, syntax in
             guard let own: TextStyle = ownStyle(owner), own != style else { return true }
@@ -110,7 +115,8 @@ struct TableExpressions {
         return ConstantFolding.foldAll(try ExpressionBinder.assigned(bound, to: columns[index], at: syntax.location))
     }
 
-    /// Settings under which the expressions give what `stored` has. nil if there are none.
+    /// Returns settings under which the expressions compile to the defaults and generated columns in `stored`, or nil
+    /// if there are none.
     fileprivate func style(giving stored: [ColumnSchema], recorded: TextStyle) -> TextStyle? {
         var wanted: [(owner: Owner, syntax: ExpressionSyntax, value: Expression)] = []
         for case (.column(let index), let syntax) in expressions where index < stored.count {
@@ -124,7 +130,8 @@ struct TableExpressions {
             wanted.allSatisfy { value(of: $0.syntax, $0.owner, under: style) == $0.value }
         }
         if fits(recorded) { return recorded }
-        // A call names its zone. A constant has only kept an offset, which several zones have, and then any of them will do.
+        // A compiled call names its time zone. A compiled constant keeps only an offset, and any zone with that offset
+        // will do.
         let all: [String] = TimeZones.allNames
         let names: [String] =
             ["UTC"] + wanted.flatMap(\.value.zoneNames) + all.filter { $0.hasPrefix("Etc/GMT") } + all
@@ -150,10 +157,10 @@ extension Expression {
 }
 
 extension Relation {
-    /// The settings under which its statement must be read again.
+    /// The time zone and date style under which the relation's CREATE statement must be read again.
     ///
-    /// Releases before 0.7.0 did not store them for a table, but they did store its bound defaults and generated columns. The
-    /// settings of such a table are those that give these expressions again.
+    /// Dataprism before version 0.7.0 did not store these settings for a table, but did store its compiled defaults and
+    /// generated columns. The settings of such a table are those that give the same expressions again.
     package func definitionStyle(in catalog: Catalog) -> TextStyle {
         guard case .table = kind, zone == nil, columns.contains(where: { $0.generated ?? $0.defaultValue != nil }),
             let table: CreateTableSyntax = DefinitionSyntax(withPresentTypes(in: catalog).statement)?.table

@@ -1,7 +1,8 @@
 package import Dataflow
 
 // Checks whether replacing a view would show its readers data that the old version hid, as when a filter is removed. A
-// view can serve as access control, so a release must report such a widening.
+// view can serve as access control, so the plan of a release (a deployed change of the pipeline's SQL) must report such
+// a widening.
 
 /// How the new version of a view shows more than the old one.
 package enum Widening: Sendable {
@@ -13,10 +14,13 @@ package enum Widening: Sendable {
 
 /// Finds out whether the readers of a view learn more from its next version.
 ///
-/// The new version shows nothing new if, for each value that it shows, the old version showed the same column of the same
-/// table at least as plainly, under conditions that the new read meets too. To compare conditions, it looks for a substitution
-/// of the new reads for the old ones: the usual test of whether one conjunctive query is contained in another. It proves
-/// nothing about ranges, so `a > 2` in the place of `a > 1` counts as a lost condition. What it cannot decide counts as shown.
+/// A *read* is one occurrence of a table in a query. The new version shows nothing new if two things hold for each of
+/// its values. The old version showed the same table column at least as plainly (a raw value is plainer than a sum).
+/// And the new rows meet all conditions that the old rows met.
+///
+/// To compare conditions, this type looks for a substitution of the new reads for the old ones: the usual test of
+/// whether one conjunctive query is contained in another. It proves nothing about ranges, so replacing `a > 1` by `a >
+/// 2` counts as a lost condition. A case that cannot be decided counts as a widening.
 package struct ViewExposure {
     private typealias Path = Provenance.Path
 

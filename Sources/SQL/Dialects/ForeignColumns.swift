@@ -1,13 +1,14 @@
 internal import Dataflow
 
-/// Translates the columns of a table definition from another product's dialect into Dataprism's, for the advice in an
-/// error message.
+/// A user may paste a CREATE TABLE from another product, such as Flink SQL or ksqlDB. The statement fails, and the
+/// error's hint shows how to write it for Dataprism. This type translates the column list for that hint, on behalf of
+/// ``ForeignDefinition``: `STRING` becomes `text`, for example, and `WATERMARK FOR` becomes table options.
 struct ForeignColumns {
     private(set) var lines: [String] = []
-    /// For the watermark, and for columns that are a record's key or time.
+    /// The table options that replace a watermark clause, and the clauses that fill a column from a record's metadata.
     private(set) var options: [String: String] = [:]
     private(set) var notes: [String] = []
-    /// Whether any of it is not our own syntax.
+    /// Whether any part of the column list is not Dataprism's own syntax.
     private(set) var isForeign: Bool = false
     private let text: ForeignText
 

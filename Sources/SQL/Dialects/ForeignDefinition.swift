@@ -1,7 +1,8 @@
 internal import Dataflow
 
-/// Reads a statement in another product's dialect that creates a table, a source, a sink, a connection or a secret, and
-/// gives advice on how to write it for Dataprism.
+/// A user may paste a statement from Flink SQL, RisingWave, Materialize or ksqlDB that creates a table, a source, a
+/// sink, a connection or a secret. When that statement has failed, this type reads it loosely and writes the matching
+/// Dataprism statement, which ``ForeignText`` puts into the error's hint. The translation is only shown, never run.
 struct ForeignDefinition {
     private let text: ForeignText
     private let kind: String
@@ -16,7 +17,7 @@ struct ForeignDefinition {
     private var given: [String: String] = [:]
     private var isForeign: Bool = false
 
-    /// nil for other statements, and for those in our own words.
+    /// Returns nil for other kinds of statements, and for those that use only Dataprism's own syntax.
     init?(_ text: ForeignText) {
         var rest: ForeignText.Tokens = text.tokens
         guard text.take("create", from: &rest) else { return nil }
@@ -96,7 +97,7 @@ struct ForeignDefinition {
             || text.value(last).hasSuffix("-cdc")
     }
 
-    /// The statement in our words, and what it leaves out.
+    /// The statement in Dataprism's syntax, followed by notes on the parts that were not translated.
     var advice: String {
         guard kind != "secret" else {
             return

@@ -1,9 +1,11 @@
 internal import Dataflow
 
-/// Translates the options of another product's connector into Dataprism's options, for the advice in an error message.
-/// The advice never repeats a password.
+/// When a CREATE statement that was written for another product (such as Flink SQL) fails, the error's hint shows how
+/// to write it for Dataprism. This type translates the connector's options for that hint, on behalf of
+/// ``ForeignDefinition``: `properties.bootstrap.servers` becomes `brokers`, for example. Options without a translation
+/// are listed in a note. The hint never repeats a password.
 struct ForeignOptions {
-    /// nil if it names none, or one that we lack.
+    /// Dataprism's name of the connector. nil if the statement names none, or one that Dataprism lacks.
     private(set) var connector: String?
     private(set) var isSink: Bool
     var values: [String: String] = [:]
@@ -169,7 +171,7 @@ struct ForeignOptions {
         if ["ssl:", "mqtts:"].contains(parts[0]) { values["tls"] = "true" }
     }
 
-    /// The options for that part of a URL.
+    /// Returns the options `host` and `port` for the `user@host:port` part of a URL.
     private static func server(_ authority: Substring) -> [(String, String)] {
         zip(["host", "port"], authority.split(separator: "@").last?.split(separator: ":") ?? []).map {
             ($0, String($1))

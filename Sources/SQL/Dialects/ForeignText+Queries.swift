@@ -84,7 +84,7 @@ extension ForeignText {
             "Write the window as: FROM \(name)(\(([table] + arguments).joined(separator: ", "))), and group by window_start and window_end."
     }
 
-    /// Any other value stays as it is.
+    /// Writes an interval in Dataprism's syntax. Any other value stays as it is.
     private func interval(_ part: Tokens) -> String {
         part.first?.isWord("interval", in: bytes) == true ? "INTERVAL '\(length(part))'" : text(part)
     }

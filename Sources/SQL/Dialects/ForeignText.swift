@@ -18,7 +18,7 @@ struct ForeignText {
         tokens = Lexer.tokens(own).filter { !$0.isSymbol(";") }[...]
     }
 
-    /// How to write a statement here that has failed in another product's words. nil if it has none of them.
+    /// Returns advice on how to write a failed statement for Dataprism, or nil if it has no syntax of another product.
     static func advice(on failure: Failure, in statement: [UInt8]) -> String? {
         let codes: [SQLState] = [
             .syntaxError, .undefinedObject, .undefinedFunction, .undefinedColumn, .invalidParameterValue,
@@ -53,7 +53,7 @@ struct ForeignText {
         return true
     }
 
-    /// What follows the first place of these words. nil if they do not occur.
+    /// Returns the tokens after the first occurrence of these words, or nil if the words do not occur.
     func after(_ words: String, in part: Tokens) -> Tokens? {
         for start in part.indices {
             var rest: Tokens = part[start...]

@@ -1,8 +1,12 @@
 package import Dataflow
 
-/// Decides which state the new version of a view or a sink takes over from the former version, so that it need not be
-/// computed again from the log. A new operator can take the state of its *equivalent*, a former operator that gives the
-/// same rows and keeps the same state. Such a new operator is called a *successor*.
+/// When a user replaces a view or a sink, computing the new version from all logged records is slow, and impossible if
+/// old records were deleted. Often, though, a join or an aggregate is the same in both versions, and can simply keep
+/// its state. This extension decides which operators of the new version (the ``Deployment``) do so, and returns that
+/// choice as an ``Inheritance``.
+///
+/// A new operator can take the state of its *equivalent*, a former operator that gives the same rows and keeps the same
+/// state. Such a new operator is called a *successor*.
 extension Deployment {
     /// Whether the deployment has the same plan as the former version, over versions of the same tables.
     package func hasPlan(of old: Relation, _ catalog: Catalog) -> Bool {
@@ -13,7 +17,7 @@ extension Deployment {
     /// Returns the state that a view takes over: that of all operators which have equivalents, as far as the view's
     /// build can use it. nil if there is none.
     func inheritance(from given: Relation, _ catalog: Catalog) -> Inheritance? {
-        // A version of the same transaction never runs.
+        // A version that was created in the same transaction has never run, so the version before it gives the state.
         guard let old: Relation = given.sequence == 0 ? given.inheritance.flatMap({ catalog[$0.from] }) : given,
             old.isQueryable, let own: OperatorID = relation.node, let former: OperatorID = old.node
         else { return nil }
@@ -24,7 +28,7 @@ extension Deployment {
             graph.nodes.filter { $0.kind.inheritable != .nothing && equivalents.equivalents[$0.id] == nil }, successors)
         while !successors.isEmpty {
             var successor: Inheritance = inheritance(from: old, for: successors, equivalents)
-            // This state is taken only for want of records, so nothing may stand in the way.
+            // Here the state is taken only because a replay lacks records, so failed rows must not prevent that.
             if !catalog.keepsState { successor.terms?.needsNoRowErrors = false }
             let useful: [GraphNode] =
                 successors.last?.id == own ? successors : useful(successors, successor, catalog.state)
@@ -57,8 +61,8 @@ extension Deployment {
         return successor
     }
 
-    /// Some operators of the view have no equivalents. These are built from the rows of the successors, as if the view shared them
-    /// (``ImportPlan``). Returns the successors whose state is of use for that.
+    /// Returns the successors whose state is of use when other operators of the view have no equivalents. Those other
+    /// operators are built from the successors' rows, as if the view shared the successors (``ImportPlan``).
     private func useful(_ successors: [GraphNode], _ successor: Inheritance, _ catalog: CatalogState) -> [GraphNode] {
         var deployment: Deployment = self
         deployment.relation.inheritance = successor
@@ -66,7 +70,8 @@ extension Deployment {
         after.apply(deployment)
         let rest: [GraphNode] = after.nodes(of: deployment, builtAfter: successor)
         let importPlan = ImportPlan(for: rest, after)
-        // No new operator may read what only records bring, or what a copy would not give again.
+        // No new operator may need rows that only a table's records bring, or that running an operator again would not
+        // reproduce.
         let unfit: [GraphNode] = importPlan.copies.filter { importPlan.lost.contains($0.id) || $0.kind.needsRecords }
         // A lookup must get its rows in the order of their records.
         let looked: Set<OperatorID> = Set(after.nodes(upTo: Set(rest.filter(\.kind.isLookup).map(\.id))).map(\.id))

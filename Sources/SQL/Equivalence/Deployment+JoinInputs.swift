@@ -1,8 +1,10 @@
 internal import Dataflow
 
-/// Saves a view's history when a table that it joins gets another primary key. The view must then be built again. If a
-/// retention has deleted the records of the join's other side, the former join's state still has these rows, and can
-/// give them to the new join (``ImportPlan``).
+/// When a table gets another primary key, the views that join it must be computed again. But the old records of the
+/// join's other table may have been deleted from the log by then, and the view would lose their rows. The former join
+/// still has these rows in its state. So this extension rewires the new join to read the same input operator as the
+/// former join, which lets ``ImportPlan`` fill the new join from the former join's state. ``ViewBinder`` tries this as
+/// a last resort.
 extension Deployment {
     /// Returns the view with joins that read the filters and projections of the former version's joins. nil if no join
     /// can.
@@ -49,8 +51,8 @@ extension Deployment {
 }
 
 extension OperatorKind {
-    /// Whether it is a join that keeps the rows of one side that `other` would keep. Both leave out those that match nothing
-    /// because their key is NULL.
+    /// Whether this operator is a join that stores, for the input `port`, the same rows as `other` would. The keys must
+    /// agree, because a join does not store rows that cannot match for having a NULL key.
     fileprivate func hasSameRows(as other: OperatorKind.Join, at port: Int) -> Bool {
         guard case .join(let own) = self else { return false }
         return own.kind == other.kind && own.nullSafe == other.nullSafe

@@ -1,8 +1,12 @@
 package import Dataflow
 
-/// Finds the operators of a relation's former version that give the same rows as those of its new version, so that the
-/// new version can take over their state instead of replaying the log. A new operator that also keeps the same state is
-/// the *equivalent* of the former one. ``OperatorKind/match(_:over:)`` has the rule of each kind.
+/// When a user replaces a view or a sink, most of its dataflow operators often stay the same. These can take over the
+/// state of the former version, instead of computing it again from the logged records. This type finds them: it walks
+/// the new operator graph from the tables on, and pairs each operator with the former ones that give the same rows,
+/// even if columns were added or moved.
+///
+/// A former operator that also keeps the same state is the new operator's *equivalent*, and the new operator is its
+/// *successor*. ``OperatorKind/match(_:over:)`` has the rule for each kind of operator.
 package struct OperatorEquivalence {
     /// How the rows of a new operator relate to those of a former one.
     private struct Similarity {
@@ -190,7 +194,7 @@ package struct OperatorEquivalence {
         default: break
         }
         similarity.isSamePlan = similarity.isSamePlan && inputs.allSatisfy(\.isSamePlan)
-        // A view answers for its own errors.
+        // Errors that arise inside an input view belong to that view, and do not count here.
         similarity.changesErrors = zip(node.inputs, inputs).contains { id, input in
             input.changesErrors && !isView(id)
                 || !input.columns.isIdentity && (hasSinkOfErrors || retracting.contains(id)) && kind.mayFailRows
@@ -204,8 +208,9 @@ package struct OperatorEquivalence {
 
     private func isView(_ id: OperatorID) -> Bool { catalog.state.node(id)?.kind.isOutput == true }
 
-    /// An operator of another relation is built with that relation. It has the rows of the former operator only if it takes
-    /// that one's state, or if neither lacks any records.
+    /// Whether the new operator has seen the same past records as the former one. This matters for an operator of
+    /// another relation, which is built with that relation. It has the former operator's rows only if one takes the
+    /// other's state, or if neither lacks any records.
     private func hasHistory(_ node: GraphNode, of old: GraphNode) -> Bool {
         guard node.kind.inheritable != .nothing, let owner: Relation = catalog[node.owner] else { return true }
         let formerOwner: Relation? = catalog[old.owner]

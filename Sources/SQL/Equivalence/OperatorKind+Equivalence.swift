@@ -1,8 +1,9 @@
 internal import Dataflow
 
-// The rules, one for each kind of operator, that say when an operator of a view's new version gives the same rows as an
-// operator of the former version. `OperatorEquivalence` applies them to find the state that the new version can take
-// over.
+// When a user replaces a view, an operator of the new version can take over the state of a former operator that gives
+// the same rows, which saves computing that state again. This file has the rules, one for each kind of operator, that
+// say when two operators give the same rows and how their columns correspond. `OperatorEquivalence` applies the rules
+// to the two graphs.
 
 /// For each column of a new operator's rows, the column of a former operator that has the same values. Without their other
 /// columns, both operators give the same rows, on the same workers.

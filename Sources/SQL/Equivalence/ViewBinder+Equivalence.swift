@@ -1,11 +1,13 @@
 internal import Dataflow
 
-// The step of compiling a view's new version that chooses where its state comes from. It prefers the former version's
-// state to a replay of the log, and tries further sources if the log has lost records that a replay would need.
+// When a user replaces a materialized view, the new version needs the state of its joins and aggregates. Replaying all
+// logged records is slow, and loses rows if old records were deleted. This step of compiling the view chooses where the
+// state comes from. It prefers to take over the former version's state. If a replay is still needed and the log lacks
+// records, it tries the former version's stored plan, and then the rows in the former version's joins.
 
 extension ViewBinder {
-    /// Lets a view's new version take the state of the former one. Returns the shared operators that it must not share, and
-    /// then the view has to be planned again.
+    /// Lets a view's new version take the state of the former one. Returns the operators of other views that the new
+    /// version must not share. If there are any, the caller has to plan the view again without them.
     static func inherit(
         _ deployment: inout Deployment, _ create: CreateViewSyntax, _ query: BoundQuery, _ catalog: Catalog
     ) -> Set<OperatorID> {
@@ -43,7 +45,8 @@ extension ViewBinder {
         return []
     }
 
-    /// Whether operators that run already have all of its state, and can give it its rows. Then it needs no snapshot.
+    /// Whether running operators already hold all state that the view needs, and can give the view its rows. The view
+    /// then needs no snapshot of the former version.
     private static func onlyShares(_ deployment: Deployment, _ catalog: Catalog) -> Bool {
         let own: [GraphNode] = deployment.graph.nodes
         let inputs: Set<OperatorID> = Set(own.flatMap(\.inputs)).subtracting(own.map(\.id))

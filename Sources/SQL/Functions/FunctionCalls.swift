@@ -130,7 +130,8 @@ extension QueryBinder {
         return NameSyntax(qualifier: parts.dropLast().last, name: parts.last ?? "", location: -1)
     }
 
-    /// The functions in SQL that a call may mean. In what is inlined, these are the ones that it was created with.
+    /// The functions in SQL that a call may mean. Inside an inlined view or function, these are the functions that the
+    /// call meant when that view or function was created.
     func functions(for call: CallSyntax) -> [Relation] {
         let name: NameSyntax = Self.name(of: call)
         func bound(in relation: Relation) -> [Relation] {
@@ -140,7 +141,8 @@ extension QueryBinder {
             return ids.compactMap { catalog[$0] }.filter { $0.function != nil }
         }
         var found: [Relation] = innermostView.map(bound) ?? catalog.functions(name)
-        // A version that only follows calls the successors of what the old one did, whatever the search path is now.
+        // A view that is rebuilt only because its inputs change calls the new versions of the functions that it called
+        // before, whatever the search path is now.
         if innermostView == nil, catalog.keepsPlugins, let old: Relation = catalog.replaced.flatMap({ catalog[$0] }) {
             let successors: [Relation] = bound(in: old).compactMap(successor)
             if !successors.isEmpty, successors.count == bound(in: old).count { found = successors }
@@ -148,8 +150,8 @@ extension QueryBinder {
         return found.isEmpty || ExpressionBinder.isSpecial(call.name, catalog) ? [] : found
     }
 
-    /// Returns the relation that serves under the name of one that a release has set aside, or else the relation
-    /// itself.
+    /// Returns the current version of a relation that a release (a change of the pipeline) has replaced. Returns the
+    /// relation itself if it was not replaced.
     func successor(of former: Relation) -> Relation? {
         guard former.inactive != nil else { return former }
         guard var name: NameSyntax = CreateHeader(former.statement)?.name else { return nil }

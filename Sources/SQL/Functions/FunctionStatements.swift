@@ -1,7 +1,10 @@
 package import Dataflow
 
-// The statements that create, replace, drop and alter users' functions. A function in SQL is checked here and stored in
-// the catalog as an inlined relation. A `RECORDED` function is passed on to `RecordedStatements.swift`.
+// The statements CREATE, CREATE OR REPLACE, DROP and ALTER FUNCTION, and the look-up of a user's function by its name.
+//
+// A function written in SQL is checked here, and stored in the catalog like a plain view: its body is inlined wherever
+// it is called. A `RECORDED` function calls a service or a plug-in and has its answers stored. Its creation is passed
+// on to `RecordedStatements.swift`.
 
 struct CreateFunction: CustomStatement {
     static let form: String =
@@ -115,7 +118,8 @@ struct CreateFunction: CustomStatement {
     }
 }
 
-/// The statement CREATE OR REPLACE FUNCTION. It becomes a release if anything calls the function.
+/// The statement CREATE OR REPLACE FUNCTION. If anything calls the function, the callers must be rebuilt, so the
+/// statement becomes a release: the new versions are built beside the old ones, and then switched to.
 struct ReplaceFunction: CustomStatement {
     static let form: String = "CREATE OR REPLACE FUNCTION name (…) …"
     private let create: CreateFunction

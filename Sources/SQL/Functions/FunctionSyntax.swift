@@ -150,7 +150,7 @@ struct FunctionSyntax: Sendable {
         if let text {
             guard parser.isAtEnd else { throw Failure(.invalidFunctionDefinition, "duplicate function body specified") }
             guard hasLanguage else { throw Failure(.invalidFunctionDefinition, "no language specified") }
-            // The blanks give each token its place in the statement.
+            // Leading blanks give each token of the body the location that it has in the whole statement.
             let inner = try StatementParser(String(repeating: " ", count: text.start) + text.value)
             source = text.value
             body = try Self.query(inner.rest, in: inner.text)

@@ -1,14 +1,19 @@
 package import Dataflow
 
-// Binds the calls of functions that come from plug-ins. A plug-in may have several versions of a function. A new
-// statement gets the newest one, and a view keeps the version that it was created with until it is released anew.
+// Users can add scalar, aggregate and table functions through plug-ins, and a plug-in may have several versions of one
+// function. Installing a new version must not silently change the results of a running view. So a new statement gets
+// the newest version, while a view keeps the version that it was created with until the user deploys the view again in
+// a release (a change of the pipeline's SQL).
+//
+// This file resolves calls by that rule. It also describes the version changes that a release would bring, and tracks
+// the versions that a rollback has withdrawn, which ordinary statements then avoid.
 
 extension QueryBinder {
     /// The items of plug-ins that a call may mean: the newest versions, or those that the view is bound to.
     func plugins(named name: String, kind: PluginSignature.Kind) throws(Failure) -> [PluginRegistry.Entry] {
         let kept: Relation? = catalog.keepsPlugins ? catalog.replaced.flatMap { catalog[$0] } : nil
         guard let view: Relation = innermostView ?? kept else {
-            // Only a release brings a version back.
+            // A version that a rollback has withdrawn is chosen again only by a release.
             let withdrawn: Set<String> = catalog.beforeRelease == nil ? catalog.withdrawnPlugins : []
             return PluginRegistry.candidates(named: name, kind: kind).map { newest in
                 guard withdrawn.contains(newest.signature.key), !name.contains("@") else { return newest }
@@ -23,7 +28,7 @@ extension QueryBinder {
         let bound: [PluginSignature] = (view.plugins ?? []).compactMap(PluginSignature.init).filter {
             $0.kind == kind && ($0.name == name || "\($0.name)@\($0.version)" == name)
         }
-        // A view that follows may get a new call, from an expectation.
+        // A view that is rebuilt because its inputs change may get a new call, from an expectation.
         if bound.isEmpty, innermostView == nil { return PluginRegistry.candidates(named: name, kind: kind) }
         var entries: [PluginRegistry.Entry] = []
         // If the view calls several versions, its text names the older ones.
@@ -44,7 +49,8 @@ extension QueryBinder {
     var calledPlugins: [String]? { pluginKeys.isEmpty ? nil : pluginKeys.sorted() }
 }
 
-/// Calls of the functions of plug-ins. They come before built-in ones, so a later release cannot change what a call means.
+/// Binds calls of plug-ins' functions. These take precedence over built-in functions, so that a function added in a
+/// later version of Dataprism cannot change what a call means.
 extension ExpressionBinder {
     func isPlugin(_ call: CallSyntax, _ kind: PluginSignature.Kind) throws(Failure) -> Bool {
         try queries?.plugins(named: call.name, kind: kind).isEmpty == false
@@ -144,7 +150,8 @@ extension Relation {
 }
 
 extension Catalog {
-    /// The keys that these relations call, and whose functions have earlier versions in the relations that serve `after`.
+    /// Returns the keys of the plug-in functions that the relations `ids` call, and of which the catalog `after` uses
+    /// an earlier version. nil if there are none.
     package func plugins(leaving ids: [RelationID], in after: Catalog) -> [String]? {
         func signatures(of relations: [Relation]) -> [PluginSignature] {
             Set(relations.flatMap { $0.plugins ?? [] }).compactMap { PluginSignature(key: $0) }
@@ -158,7 +165,7 @@ extension Catalog {
         return keys.isEmpty ? nil : keys.sorted()
     }
 
-    /// The versions that a rollback has taken back, and that nothing serves with since.
+    /// The function versions that a rollback has withdrawn, and that no active relation has used since.
     var withdrawnPlugins: Set<String> {
         let keys = Set(releases.all.flatMap { $0.withdrawnPlugins ?? [] })
         return keys.isEmpty ? keys : keys.subtracting(entries(with: .plugins).flatMap { $0.plugins ?? [] })

@@ -1,8 +1,15 @@
 package import Dataflow
 
-/// The arguments of one call of a recorded function. A *recorded* function is not pure, so the answer to each question
-/// is stored in a table. Two questions are equal if their arguments are equal in SQL, even if they are written
-/// differently, as 1.0 and 1.00 are.
+// A *recorded* function calls something slow or unrepeatable, such as a web service, so Dataprism asks once for each
+// list of arguments and stores the answer in a table. A view's row whose answer is missing fails with a special error,
+// whose message contains the arguments, and so waits for the answer.
+//
+// This file has `Question`, the list of arguments, and reads one back from such a message. It also has small helpers
+// for the code that asks: the batch size, whether a replay of the log finds all questions again, and SQL that names or
+// counts a relation's waiting and failed rows.
+
+/// The arguments of one call of a recorded function. Two questions are equal if their arguments are equal in SQL, even
+/// if they are written differently, as 1.0 and 1.00 are.
 package struct Question: Hashable, Sendable {
     package let arguments: [Datum]
     /// The hashes of the arguments, which are the same for all ways to write a value.
@@ -67,7 +74,7 @@ extension Relation {
         }
     }
 
-    /// The name in SQL of its dead letters.
+    /// The SQL name under which the relation's dead letters, its refused or failed rows, can be queried.
     package var deadRows: String {
         "\(SQLText.typed(schemaName)).\(SQLText.identifier(localName + RelationID.deadSuffix))"
     }

@@ -1,8 +1,14 @@
 package import Dataflow
 
-/// Binds the calls of recorded functions. Such a function is not pure: it may call a web service, for example. Its
-/// answers are stored in a table, so that a replay gives the same rows. A call becomes an outer join with that table. A
-/// row without an answer fails with ``RecordedFunction/waiting``, and the arrival of the answer takes that error back.
+// A view may call a function that is not repeatable, such as a web service. Such a function is *recorded*: its answers
+// are stored in a table, so that computing the view again gives the same rows.
+//
+// This file compiles each call into an outer join with that table. A row without an answer fails with the error
+// `RecordedFunction.waiting`, whose message holds the arguments (the *question*), and the arrival of the answer takes
+// that error back. The file also serves the code that fetches the answers: it finds the views that call a function, and
+// builds an operator graph that yields their questions.
+
+/// Binds the calls of recorded functions.
 extension ExpressionBinder {
     /// Binds a call of a recorded function. Returns nil if the call is of another function.
     func recordedCall(_ call: CallSyntax, _ location: Int) throws(Failure) -> Expression? {

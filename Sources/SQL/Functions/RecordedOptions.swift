@@ -1,7 +1,8 @@
 package import Dataflow
 
-// The options of `CREATE FUNCTION … RECORDED`, and their checks. A recorded function gets its answers from a web
-// service or from a plug-in's code, and Dataprism stores them. The options say how to ask, and how often.
+// A recorded function lets SQL call a web service or a plug-in's code, and Dataprism stores the answers so that it need
+// not ask twice. This file lists the options of `CREATE FUNCTION … RECORDED WITH (…)`, which say where and how to ask,
+// and how often. It checks the options that a user has written, and builds the `RecordedFunction` from them.
 
 extension RecordedFunction {
     /// The connector of the connections that a recorded function can use.

@@ -37,7 +37,8 @@ extension StatementBinder {
         let declared: String = ColumnSchema(name: "", type: result, modifier: modifier).declaredType
         let function = try RecordedFunction(options, of: syntax.name, result: result, catalog)
         let columns: [String] = inputs.map { SQLText.typed($0.name ?? "") }
-        // Answers to other parameters, of another type or of other code are of no use.
+        // The former version's answers are of no use if the parameters, the result type or the plug-in function differ.
+        // The new version then gets a new, empty topic.
         let old: Relation? = catalog.replaced.flatMap { catalog[$0] }
         let isOther: Bool =
             old.map {
@@ -72,7 +73,8 @@ extension StatementBinder {
         }
     }
 
-    /// Refuses a version whose number has stood for another question.
+    /// Refuses a change of the request, such as another prompt, under a `version` number that was used before. Old and
+    /// new answers would otherwise be mixed.
     private func check(_ new: Relation, after old: Relation, at location: Int) throws(Failure) {
         guard let (key, digest) = new.questionDigests?.first else { return }
         let earlier: [[String: String]?] = catalog.releases.all.flatMap(\.members).flatMap {

@@ -1,7 +1,9 @@
 internal import Dataflow
 
-/// Binds a statement that only calls a function in SQL: `SELECT * FROM name(…)`. Named queries run in this way, and get
-/// the same plan as if the client had sent the function's query itself.
+/// Clients run a named query by calling a SQL function: `SELECT * FROM top_orders(10)`. Bound like any function in
+/// FROM, the function's query would become a sub-query. This extension recognises a statement that consists of such a
+/// call alone, and binds the function's query in its stead. The plan is then the same as if the client had sent that
+/// query itself.
 extension QueryBinder {
     /// Binds the function's own query in the statement's place, so that both have the same plan.
     ///

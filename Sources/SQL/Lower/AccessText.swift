@@ -1,8 +1,10 @@
 internal import Dataflow
 
-/// Writes the notes by which EXPLAIN says how a scan finds its rows: by the key, through an index, or in the log.
+/// A user who runs EXPLAIN on a query wants to see whether it reads a whole table. This type writes the note after each
+/// `Scan` line that says how the rows are found: " by its key", " using index …", or " in the log" for a table whose
+/// rows are read from its stored records.
 enum AccessText {
-    /// Returns the text that follows the title of each scan. A scan that reads all rows in shards has none.
+    /// Returns the text that follows the title of each scan. A scan that reads all rows that the workers hold has none.
     static func notes(_ plan: QueryPlan, _ catalog: Catalog) -> [OperatorID: String] {
         var notes: [OperatorID: String] = [:]
         // The time decides which rows are read, but not how.

@@ -1,8 +1,11 @@
 internal import Dataflow
 
-/// Finds out which computed columns still carry event time, such as the start of a window. For such a column, the
-/// watermark proves that no more changes come for old values, so operators that group or join by it can delete their
-/// old state.
+/// A view that groups by hour can delete an hour's state once no more rows of that hour can come. For a table's
+/// event-time column, the watermark (the event time that the table's input has reached) says when that is. This type
+/// carries that guarantee over to computed columns, such as the start of a window or `at + INTERVAL '1 hour'`.
+///
+/// The guarantee is called a *proof*, and is an ``EventTimeColumn``: rows with the value *t* no longer change once the
+/// watermark reaches *t* plus the proof's offset. ``Lowering`` derives proofs for the columns that it computes.
 enum EventTimeProof {
     /// The offset of a table's event-time column. Once the watermark is at *w*, a record with time *t* is accepted only
     /// if *t* ≥ *w* − lateness. So no more records with time *t* come once *w* ≥ *t* + lateness + 1 µs.

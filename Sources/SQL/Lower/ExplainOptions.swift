@@ -1,7 +1,7 @@
 internal import Dataflow
 
-// The parts of EXPLAIN that PostgreSQL's clients expect: the parsing of its options, a cost estimate for the first
-// line, and the output as JSON, XML or YAML.
+// The parts of EXPLAIN that PostgreSQL's clients expect: the parsing of its options (whose syntax VACUUM shares), a
+// cost estimate for the first line, and the output as JSON, XML or YAML.
 
 /// The options of an EXPLAIN statement, such as ANALYZE and FORMAT, which stand between EXPLAIN and the explained
 /// statement.
@@ -72,7 +72,8 @@ package struct ExplainedPlan: Sendable {
     package var options: ExplainOptions
 }
 
-/// A guess from the form of a plan, in PostgreSQL's terms.
+/// The cost, row count and row width that EXPLAIN shows on its first line, in PostgreSQL's format. They are guessed
+/// from the form of the plan.
 struct PlanEstimate {
     static let opening: String = "  (cost="
 

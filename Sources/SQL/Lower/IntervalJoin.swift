@@ -1,9 +1,14 @@
 internal import Dataflow
 
-/// Finds out when a join can delete the rows in its state. That is possible if the join's condition limits the distance
-/// between the times of its two sides.
+/// A join of two streams stores the rows of both sides, and would grow for ever. But with a condition such as `b.at
+/// BETWEEN a.at AND a.at + INTERVAL '1 hour'`, an old row can find no more partners, and can be deleted.
+///
+/// ``Lowering`` asks this type for three things: the watermark at which each side's rows can be deleted (an
+/// ``Expiry``), the time after which the joined rows no longer change, and an explanation for the user when a condition
+/// on times does not allow deleting rows.
 enum IntervalJoin {
-    /// If partners must have `theirs <= own + distance`, a row can go once no row of the other side up to that can change.
+    /// Returns when the rows of each side can be deleted. If a partner's time must be at most a row's own time plus
+    /// some distance, the row can go once the other side no longer changes up to that sum.
     static func expiries(_ condition: Expression?, _ left: Lowered, _ right: Lowered) -> (left: Expiry?, right: Expiry?)
     {
         let width: Int = left.types.count
@@ -52,9 +57,10 @@ enum IntervalJoin {
             : "its condition has no plain limit on the times in both directions, such as b.at BETWEEN a.at AND a.at + INTERVAL '1 hour'"
     }
 
-    /// The proof for the pairs, by the time of one side. They change with that side's rows, and until their expiry.
+    /// Returns the guarantee of when joined rows stop changing, in terms of one side's time column. A joined row can
+    /// change as long as that side's row can, and until that row expires.
     ///
-    /// - Parameter start: where that side's columns begin.
+    /// - Parameter start: the index of that side's first column in the joined rows.
     static func eventTime(of side: Lowered, until expiry: Expiry?, start: Int) -> EventTimeColumn? {
         guard let expiry, var proof: EventTimeColumn = side.eventTime(expiry.column) else { return nil }
         proof.column += start

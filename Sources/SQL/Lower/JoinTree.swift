@@ -1,8 +1,11 @@
 internal import Dataflow
 
-/// A tree of joins on keys, flattened into a list of inputs, equalities and conditions. From this form, a join of many
-/// tables can be planned so that a change of each input looks up the others, and no intermediate rows are stored. Its
-/// expressions refer to the columns of all inputs, one after the other.
+/// A view that joins many tables two at a time stores every intermediate result. It needs less state if a change of any
+/// input instead looks up its partners in the other inputs, one after the other. To plan that, this type flattens a
+/// tree of joins into a list of inputs, equalities and conditions, and finds the order of the look-ups for each input.
+/// `Lowering+Multiway.swift` builds the operators from it.
+///
+/// The expressions here number the columns of all inputs consecutively.
 struct JoinTree {
     struct Input {
         var rows: Lowered
@@ -122,8 +125,8 @@ extension JoinTree {
     /// gives, which only stored intermediate rows prevent.
     func steps(from origin: Int) -> [Step]? {
         var steps: [Step] = []
-        // The input of which each row so far has a different row. While there is such an input, the rows are no more
-        // than its rows.
+        // An input such that each joined row so far contains a different row of it. While there is such an input, the
+        // joined rows cannot outnumber that input's rows.
         var identity: Int? = origin
         while steps.count < inputs.count - 1 {
             let placed: [Int] = [origin] + steps.map(\.input)
@@ -152,7 +155,8 @@ extension JoinTree {
         conditions.contains { $0.columnsUsed.contains(where: inputs[index].columns.contains) }
     }
 
-    /// A whole table is taken to have the rows that others refer to.
+    /// Whether joining this input may remove rows. An unfiltered table is assumed to have every row that others refer
+    /// to.
     private func mayDropRows(_ index: Int, after step: Step) -> Bool {
         isFiltered(index) || index != step.input && inputs[index].table == nil && inputs[index].parent == nil
     }

@@ -1,8 +1,12 @@
 package import Dataflow
 
-/// The result of lowering a part of a plan: an operator of the graph, and what the planner has proved about its rows,
-/// such as how they are placed on workers, whether they are only ever added, and which columns carry event time.
-/// ``Lowering`` uses these facts to leave out exchanges and to delete state.
+/// *Lowering* is the compiler's last stage, which turns a query plan into dataflow operators. This type is the result
+/// for one part of the plan: the operator that gives its rows, and the facts known about these rows, such as which
+/// worker thread has which row, whether rows are only ever added, and which columns carry event time. ``Lowering`` uses
+/// the facts to avoid moving rows between workers, and to let operators delete old state.
+///
+/// A *proof* here is an ``EventTimeColumn``: the guarantee that rows with an old value in that column no longer change
+/// once the watermark has passed that value.
 struct Lowered {
     /// Which workers have the rows.
     enum Placement: Equatable {
@@ -72,7 +76,8 @@ struct Lowered {
             column: proof.column, offset: proof.offset, sources: proof.sources, isDate: types[proof.column] == .date)
     }
 
-    /// The proofs that are left if each row changes only rows of its partition, and none that this order puts before it.
+    /// Returns the proofs that still hold after a step, such as a ranking, in which a row affects only rows of its own
+    /// partition that do not come before it in `order`.
     func times(per partition: [Int], lookingBackBy order: [SortKey]) -> (
         eventTimes: [EventTimeColumn], windowBounds: Set<Int>
     ) {

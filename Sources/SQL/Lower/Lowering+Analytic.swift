@@ -1,8 +1,9 @@
 internal import Dataflow
 
-/// Turns the ``Analytic`` steps of a plan into dataflow operators: functions that return sets, sessions, window
-/// functions and filters by the clock. For each step it also works out which keys and event times still hold, and when
-/// the operator's state can be deleted.
+/// A part of lowering, the compiler stage that turns a query plan into dataflow operators. It handles the ``Analytic``
+/// steps: functions that return sets (such as `unnest`), session windows, window functions (`OVER`) and filters that
+/// compare a column with `now()`. For each step it adds the operator and its line of EXPLAIN, works out which unique
+/// keys and event-time columns the result still has, and decides when the operator's state can be deleted.
 extension Lowering {
     func analytic(_ input: Lowered, _ analytic: Analytic) throws(Failure) -> Lowered {
         switch analytic {

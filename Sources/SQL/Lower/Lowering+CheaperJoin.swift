@@ -1,8 +1,10 @@
 internal import Dataflow
 
-/// Replaces a view's join by a cheaper form, if the join would compare each changed row with all rows of its key. It
-/// tries ``AlternativeJoin``, ``ArrayJoin`` and ``ExtremePartner``, and takes the result only if that keeps what was
-/// proved of the written join's rows.
+/// A join in a materialized view is slow if it compares each changed row with all rows of the other side that have the
+/// same key, or with all rows if there is no key. While a plan is turned into operators (*lowered*), this extension
+/// tries three rewrites that avoid this: ``AlternativeJoin``, ``ArrayJoin`` and ``ExtremePartner``. It takes a rewrite
+/// only if the guarantees that later steps rely on still hold: that rows are only ever added, and that old windows no
+/// longer change.
 extension Lowering {
     /// Returns the cheaper form of a join, or nil if the written one is the best. `plain` is the join as it is written,
     /// over the lowered sides `first` and `second`.

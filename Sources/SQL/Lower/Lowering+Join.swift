@@ -1,7 +1,9 @@
 internal import Dataflow
 
-/// Turns a join of a plan into dataflow operators. It brings matching rows of both sides to the same worker, finds out
-/// when the join's state can be deleted, and derives the keys and event times of the joined rows.
+/// A part of lowering, the compiler stage that turns a query plan into dataflow operators. It builds a join of two
+/// inputs. Rows are spread over worker threads, so it first adds the exchanges or broadcasts that bring matching rows
+/// to the same worker. It then finds out when the join can delete the rows that it stores, derives the unique keys and
+/// event-time columns of the joined rows, and writes the join's line of EXPLAIN.
 extension Lowering {
     /// `isOneRow` says whether each side has at most one row. `isConstant` says whether all its rows come in the first
     /// epoch. `isLeftSmaller` says whether the left side probably has fewer rows.

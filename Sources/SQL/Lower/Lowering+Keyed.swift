@@ -1,7 +1,9 @@
 internal import Dataflow
 
-/// Turns the aggregates and top-n steps of a plan into dataflow operators. Both keep state by key, so each key's rows
-/// must meet on one worker, and a key's state can be deleted once its event time has passed.
+/// A part of lowering, the compiler stage that turns a query plan into dataflow operators. It builds aggregates (`GROUP
+/// BY`, `DISTINCT`) and top-n steps, with their lines of EXPLAIN. Both keep state for each key. So this code brings all
+/// rows of a key to one worker thread, and lets the operator delete a key's state if the key contains an event time,
+/// once the watermark has passed that time.
 extension Lowering {
     // MARK: aggregate
 
@@ -59,7 +61,7 @@ extension Lowering {
             keys: phase == "partial" ? [] : [Array(groupBy.indices)])
     }
 
-    /// If groups are complete sessions, they end with them, when the last of their times is past.
+    /// Returns the expiry of groups that are whole sessions: a group can be deleted once its greatest time has expired.
     private func sessionExpiry(_ input: Lowered, _ groupBy: [Int], _ calls: [AggregateCall]) -> Expiry? {
         // A part of a session can get rows as long as the session does.
         guard let sessions = input.sessions, Set(groupBy) == Set(sessions.partitionBy + [sessions.start]),

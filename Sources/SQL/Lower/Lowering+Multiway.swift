@@ -1,8 +1,10 @@
 internal import Dataflow
 
-/// Lowers a view's join of many inputs so that it stores only indexes of the inputs, and no intermediate results. The
-/// changes of each input take a *path* of their own, on which they look up their partners in the other inputs' indexes.
-/// See `docs/decisions/0101-multiway-joins.md`.
+/// A materialized view that joins many tables two at a time stores every intermediate result, which can take far more
+/// memory than the tables. This part of lowering (turning a plan into dataflow operators) builds a *multiway* join
+/// instead, where that pays: it stores only indexes of the inputs. The changes of each input pass through a chain of
+/// operators of their own, a *path*, which looks up their partners in the other inputs' indexes. See
+/// `docs/decisions/0101-multiway-joins.md`.
 extension Lowering {
     func joinTree(_ plan: Plan) throws(Failure) -> JoinTree {
         func below(_ input: Plan) throws(Failure) -> JoinTree {
@@ -58,7 +60,7 @@ extension Lowering {
     /// their indexes pay only if views share them.
     private func pays(_ tree: JoinTree) -> Bool {
         guard tree.inputs.count > 1, catalog.startOrder?.joinsPlainly != true else { return false }
-        // A new version goes on with the state of the old one.
+        // If the plain join runs already, a view's new version keeps that form, so that it can use the existing state.
         if !isNew(tree.plain.id), !catalog.replans || tree.inputs.count == 2 { return false }
         guard tree.inputs.count == 2 else { return true }
         guard let first: RelationID = tree.inputs[0].table, let second: RelationID = tree.inputs[1].table,

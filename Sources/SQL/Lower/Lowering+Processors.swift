@@ -1,7 +1,10 @@
 internal import Dataflow
 
-// Plans the steps that keep a state for each key and take their rows in the order of time: a plug-in's processor, and
-// MATCH_RECOGNIZE. This file creates their operator, and fixes the order of rows that have the same time.
+// A processor is a user's function, from a plug-in, that keeps state for each key and takes that key's rows in the
+// order of time. MATCH_RECOGNIZE runs on the same operator. This file creates the operator for both. In a materialized
+// view, it demands input rows that never change and have an event time, since rows are held back until the watermark
+// shows that no earlier row can come. The file also fixes the order of rows that have the same time, so that the result
+// is repeatable.
 
 extension Lowering {
     /// In a view, a processor follows the watermark of its time column.

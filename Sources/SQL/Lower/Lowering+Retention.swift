@@ -1,9 +1,11 @@
 internal import Dataflow
 
-/// Warns the user about a view whose state grows without end. It finds the steps of a lowered plan that keep the rows
-/// of a stream with event time for ever, and says why they cannot delete them.
+/// A view over an endless stream fills the memory sooner or later if one of its steps never deletes old rows, as a join
+/// without a limit on the times does. This extension warns the user who creates such a view. It walks the view's
+/// compiled operators, finds those that keep the rows of a table with an event time for ever, and gives the reason in a
+/// notice and in EXPLAIN.
 extension Lowering {
-    /// The state in which the rows of a table with an event time reach a node.
+    /// Whether the rows of a table with an event time still carry that time when they reach an operator.
     private enum Stream {
         case timed
         /// The rows no longer carry an event time. The text names the step that lost it.

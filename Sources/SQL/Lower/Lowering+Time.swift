@@ -1,8 +1,14 @@
 internal import Dataflow
 
-/// Turns the steps of a plan that depend on time into dataflow operators: ASOF joins, `FOR SYSTEM_TIME AS OF` look-ups,
-/// and *gates*. A gate is a filter by the watermark, which holds rows back until their time has passed, or removes them
-/// once they are too old.
+/// A part of lowering, the compiler stage that turns a query plan into dataflow operators. It builds the steps that
+/// depend on time:
+/// - ASOF joins and `FOR SYSTEM_TIME AS OF` look-ups, which join an event with the version of a row that was valid at
+///   the event's time, such as an order with the exchange rate of that moment;
+/// - *gates*, which hold rows back until the watermark has passed their time (as for `EMIT ON WINDOW CLOSE`), or remove
+///   rows once they are too old.
+///
+/// The watermark is the event time that a table's input has reached. A *proof* (``EventTimeColumn``) says at which
+/// watermark the rows with a given time are final, that is, no longer change.
 extension Lowering {
     func asOf(_ first: Lowered, _ second: Lowered, _ written: OperatorKind.AsOf) throws(Failure) -> Lowered {
         var join: OperatorKind.AsOf = written
@@ -219,7 +225,7 @@ extension Lowering {
 }
 
 extension EventTimeColumn {
-    /// The proof for this column if its rows also change until the other proof holds for the same time.
+    /// Combines two proofs into one for this column: rows with a given time are final only once both proofs say so.
     func joined(with other: EventTimeColumn) -> EventTimeColumn {
         EventTimeColumn(
             column: column, offset: max(offset, other.offset), sources: Set(sources + other.sources).sorted())

@@ -26,7 +26,9 @@ package struct OperatorText {
         return found
     }
 
-    /// - Parameter column: of a projection, the one to show. Otherwise it shows all that it computes.
+    /// Returns the SQL that an operator computes, such as `WHERE price > 0`, or nil if there is none to show.
+    ///
+    /// - Parameter column: the only column of a projection to show. With nil, all computed columns are shown.
     package mutating func sql(of id: OperatorID, column: Int? = nil) -> String? {
         guard let node: GraphNode = nodes[id] else { return nil }
         let inputs: [[String]] = node.inputs.map { names(of: $0) }

@@ -1,16 +1,19 @@
 internal import Dataflow
 
-/// Makes aggregates over overlapping windows cheap, by sharing their work through panes. A *pane* is the time between
-/// two bounds of windows, so all its rows are in the same windows. Rows are reduced by pane, and only the results are
+/// Makes aggregates over overlapping time windows cheap. With windows of an hour that begin every minute, each row is
+/// in 60 windows, and would be aggregated 60 times. A *pane* is the time between two consecutive window bounds, here a
+/// minute, so all rows of a pane are in the same windows. Rows are first reduced by pane, and only the results are
 /// copied to their windows.
 ///
-/// Counts, sums, averages, minima and maxima are combined in each batch. For other calls, equal rows are combined. A
-/// distinct value is reduced to the panes that decide which windows have it: see ``counts(of:keys:)``.
+/// This type recognises such a plan, and the extension of ``Lowering`` below builds its operators. Counts, sums,
+/// averages, minima and maxima are computed per pane in each batch of rows. For other aggregates, equal rows are
+/// combined. `count(DISTINCT …)` has a method of its own: see ``counts(of:keys:)``.
 struct OverlappingWindows {
     var input: Plan
     /// The time that assigns a row to its windows, as an expression over the input's columns.
     var time: Expression
-    /// The aggregate's columns, over those of the input and the two bounds of a window. None reads both.
+    /// The columns that the aggregate reads. Each is an expression over either the input's columns or the two bounds of
+    /// a window, never over both.
     var columns: [Expression]
     private let slide: Int64
     private let size: Int64

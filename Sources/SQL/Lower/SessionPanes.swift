@@ -1,15 +1,18 @@
 internal import Dataflow
 
-/// Reduces the rows that a view sends to the worker of a session window. A *pane* is a fixed span of time as long as
-/// the session's gap, so all its rows are in one session. If only aggregates over whole sessions read rows that are
-/// never removed, the rows of one pane are combined on their way (``RowCombining``). The combined row has the first and
-/// the last of their times.
+/// A session window groups a key's rows until a pause longer than the *gap*. All rows of a key must go to one worker
+/// thread, which a busy key can overload. This file makes fewer rows travel, by combining them before they are sent
+/// (``RowCombining``).
+///
+/// A *pane* is a fixed span of time as long as the gap, so a key's rows in one pane are all in one session, and can be
+/// replaced by one row that has the first and the last of their times. ``Lowering`` does this if the rows are never
+/// removed, and only aggregates over whole sessions read them.
 enum SessionPanes {
     /// The parts of an aggregate over sessions.
     struct Parts {
         var input: Plan
         var session: OperatorKind.Session
-        /// The session column for each column.
+        /// For each column that the aggregate reads, its index among the session operator's output columns.
         var columns: [Int]
     }
 

@@ -1,14 +1,15 @@
 internal import Dataflow
 
-/// Splits an aggregate with few groups into two phases: each worker first aggregates its own rows, and sends only the
-/// results. This applies if the groups are just windows, or if there is no GROUP BY. Otherwise, all rows of a window
-/// would go to the one worker that owns it.
+/// Splits an aggregate with few groups into two phases. Normally all rows of a group are sent to one worker thread.
+/// Without GROUP BY, or with only a time window as the group, that one worker would do all the work. So each worker
+/// first aggregates its own rows, and sends only these partial results, which a final aggregate combines.
 ///
 /// Of the sums, only those of integers can be split like this. Other sums must see all rows together, because of
 /// rounding and overflow.
 ///
-/// Rows that may be retracted are grouped apart by the vnodes (hash buckets) that place them on workers. A snapshot's
-/// partial groups can then move together with their rows.
+/// If rows may be removed later, a removal must reach the partial result that counted the row. So partial results are
+/// then kept separately for each vnode (the hash bucket that assigns a row to a worker), and can move with their rows
+/// when a snapshot is restored on other workers.
 enum TwoPhaseAggregation {
     private static let integers: Set<DataType> = [.smallint, .integer, .bigint]
 

@@ -1,7 +1,10 @@
 package import Dataflow
 
-// Writes the notices that a client gets about side effects of its statement, such as the relations that a DROP cascades
-// to, or a release that can no longer be rolled back.
+// A statement may have side effects that the user does not expect. This file writes the NOTICE that the client then
+// gets, from the catalog changes that the statement makes. For a DROP, the notice names the relations that are dropped
+// too, the alerts that lose their input, and the releases (deployed changes of the pipeline, which keep an old and a
+// new version) that can no longer be switched to or rolled back. For a new index, constraint or sink, this file passes
+// on the notice that the object gives.
 
 extension Catalog {
     /// Returns the notice for the client that makes these operations, or nil if there is nothing to say.
@@ -83,7 +86,7 @@ extension Catalog {
 }
 
 extension Release {
-    /// Whether its other version is there for a user to switch or roll back to.
+    /// Whether the release keeps a version that is not in use, for a user to switch or roll back to.
     package var awaitsUser: Bool { isOpen ? !isAutomatic : keep > 0 }
 }
 

@@ -1,7 +1,8 @@
 package import Dataflow
 
-// Writes the notices that warn a client about a sink's output: a key that may be NULL, and rows that stay in the target
-// when the sink writes everything anew.
+// A sink writes the changes of a table or view to another system. This file words two warnings for the user who creates
+// or restarts a sink: that the sink's key may be NULL, which a primary key in the target would refuse, and that old
+// rows stay in the target when the sink writes all rows anew, as after RESYNC.
 
 extension Relation {
     /// A warning that the sink's key may be NULL, which a table that reads its output must allow for. nil if the key is

@@ -1,9 +1,11 @@
 internal import Dataflow
 
-/// Rule: a join on an `OR` of equalities becomes one join for each of them, so that no join compares every pair.
+/// An optimiser rule for a join such as `ON a.x = b.x OR a.y = b.y`. That condition has no single key, so the join
+/// would compare every pair of rows. The rule replaces it by one keyed join for each alternative of the `OR`, and
+/// unites their results.
 ///
-/// A pair belongs to the first alternative that is true for it. A left row without a partner has none in any of these
-/// joins.
+/// To avoid duplicates, a pair comes only from the first alternative that is true for it. A left row counts as having
+/// no partner if none of the joins finds one.
 enum AlternativeJoin {
     /// The most alternatives that are allowed, because the join of each one stores both sides again.
     private static let alternativesMax = 8

@@ -1,7 +1,10 @@
 internal import Dataflow
 
-/// The part of ``ArrivalOrder`` for top-n steps and window functions, which number their rows. It breaks the ties of
-/// their written order by the order in which the rows arrived, so that their results are the same in every run.
+/// `row_number()`, `lag` and `LIMIT` could give different results from run to run if several rows are equal under the
+/// query's ORDER BY. ``ArrivalOrder`` prevents that by breaking such ties by the order in which the rows arrived. This
+/// extension does it for top-n steps and window functions: it appends the columns of the arrival order to their sort
+/// keys. In a materialized view, it also moves expressions that these steps do not read to after the steps, so that a
+/// row whose expression fails does not change the numbers of other rows.
 extension ArrivalOrder {
     /// A top-n or a window over its input. Its order is kept afterwards only with `isOrdered`. Below another window of
     /// the same query level, the order is that in which rows came, because windows do not affect each other's order.

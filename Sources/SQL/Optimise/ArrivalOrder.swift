@@ -1,23 +1,22 @@
 internal import Dataflow
 
 /// Makes the results that depend on the order of rows repeatable, such as those of `row_number()`, `array_agg` and
-/// LIMIT. It rewrites a plan so that ties are broken by the order in which the rows arrived.
+/// LIMIT. Rows are processed in parallel, so without a complete ORDER BY these could differ each time that a query runs
+/// or a view is rebuilt. This type rewrites a plan so that ties under the written order are broken by the order in
+/// which the rows arrived. All expressions of one query level see the same order.
 ///
-/// Rule: all expressions of one query level see rows in the same order: first the written one, then the order in which
-/// the rows came.
-///
-/// This order depends only on the log:
-/// - Rows of a table are ordered by append time, place in the request, partition and offset. A replaced row counts as
-///   new.
+/// The arrival order depends only on the stored records:
+/// - Rows of a table are ordered by append time, position in the request, partition and offset. A replaced row counts
+///   as new.
 /// - VALUES and functions that return sets keep their own order. A sub-query with ORDER BY keeps that order.
 /// - Groups and rows of a materialized view are ordered by their columns, from left to right.
-/// - Pairs are ordered by the left row, then by the right one. UNION ALL gives one part after the other.
+/// - Joined rows are ordered by the left row, then by the right one. UNION ALL gives one part after the other.
 ///
 /// Extra columns carry the order from the rows' source to the operators that need it. Plans without such operators do
-/// not change. An operator uses it after its written order, unless that leaves nothing open.
+/// not change, and neither does a written order that leaves no ties.
 ///
-/// In a view, expressions that a numbering operator does not need are computed after it. So a failing row was already
-/// counted. If the value that a window reads fails, other rows see NULL there.
+/// In a view, expressions that a numbering operator does not read are computed after it, so a row whose expression
+/// fails still has its number. If the value that a window function reads fails, other rows see NULL there.
 struct ArrivalOrder {
     let mode: QueryBinder.Mode
 

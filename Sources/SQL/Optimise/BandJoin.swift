@@ -1,7 +1,8 @@
 internal import Dataflow
 
-/// Rule: if a join requires that two times are within a span, as in `a.ts BETWEEN b.ts - INTERVAL '1 minute' AND b.ts`,
-/// it becomes an equi-join on windows of this span.
+/// An optimiser rule for a view's join on nearby times, such as `a.ts BETWEEN b.ts - INTERVAL '1 minute' AND b.ts`.
+/// Without an equality, the join would compare every pair of rows. The rule cuts time into windows as long as the
+/// allowed span, and makes the window the join's key. ``ProductRule`` applies it.
 ///
 /// With `b.t + low <= a.t <= b.t + high`, a's window of size `high − low` contains at least one end of the span. So
 /// each row of b is matched with the windows of both ends, or once if they are the same. The condition itself is still

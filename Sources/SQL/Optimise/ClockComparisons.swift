@@ -1,10 +1,12 @@
 internal import Dataflow
 
-/// An optimiser rule for a view's comparisons of `now()` with a time of the row that are not plain filters, such as one
-/// in a select list. ``TemporalFilters`` handles the plain filters. Each remaining comparison becomes a column.
+/// A materialized view may show a comparison with the clock, as in `SELECT due < now() AS is_late`. The value must
+/// change when the time comes, without all rows being computed again at each tick. This optimiser rule arranges that
+/// for comparisons in select lists, in join conditions and in complex filters. ``TemporalFilters`` handles plain
+/// filters, and calls this rule for the rest.
 ///
-/// The row is made once for each span of time in which the comparison keeps its result, and a filter by the clock shows
-/// one of these copies at a time. So a row changes only at the moments at which a comparison does.
+/// Each row is duplicated, once for each span of time in which the comparison keeps its result, with that result as a
+/// column. A filter by the clock then shows one of the duplicates at a time.
 enum ClockComparisons {
     /// Rewrites the expressions of the plan's top operation. Other uses of the clock stay, and are refused later.
     static func apply(_ plan: Plan) throws(Failure) -> Plan {

@@ -1,8 +1,10 @@
 internal import Dataflow
 
-/// Rewrites a condition on `now()`, the clock, into a normal form, in which a time of the row is compared with a
-/// function of the clock alone. A view can then compute when each row's result will change. ``TemporalFilters`` and
-/// ``ClockComparisons`` read only that form.
+/// A materialized view with a condition on `now()` (the *clock*) must know in advance when each row's result will
+/// change. ``TemporalFilters`` and ``ClockComparisons`` can work that out only if a time of the row is compared with a
+/// function of the clock alone. Users write such conditions in many other ways, so this type solves them for the clock:
+/// `now() - ts < ttl`, for example, becomes `now() < ts + ttl`. It also takes apart ranges, `CASE`, `coalesce` and
+/// `abs`.
 enum ClockForm {
     /// The limit on nested choices, because each choice doubles a comparison.
     private static let choicesMax: Int = 4

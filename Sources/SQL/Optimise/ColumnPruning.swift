@@ -1,6 +1,7 @@
 internal import Dataflow
 
-/// Rule: operators keep, join and send only the columns that something above needs.
+/// An optimiser rule that drops the columns which no later step of a plan reads. Joins, aggregates and other operators
+/// then store, and send between workers, only the columns that the query needs.
 ///
 /// A top-n keeps all columns of its input if they break its ties.
 enum ColumnPruning {
@@ -15,7 +16,7 @@ enum ColumnPruning {
         return .selecting(pruned, wanted.map { place[$0] ?? $0 })
     }
 
-    /// A plan with at least the needed columns, and where they are.
+    /// Returns a plan with at least the needed columns, and a map from each column's old index to its new one.
     private static func prune(_ plan: Plan, _ needed: Set<Int>) -> (plan: Plan, place: [Int: Int]) {
         switch plan {
         case .leaf, .values, .cross: return (plan, identity(plan))

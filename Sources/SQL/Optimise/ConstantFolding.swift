@@ -1,15 +1,18 @@
 internal import Dataflow
 
-/// Rule: a call with constant arguments is replaced by its value. AND and OR with a deciding constant are decided.
+/// Computes the constant parts of an expression while a statement is compiled, instead of for each row: `1 + 2` becomes
+/// `3`, and `false AND x` becomes `false`. The compiler also uses it to get the value of an expression where SQL
+/// demands a constant.
 ///
-/// A call that fails stays, so that its error belongs to the rows that meet it.
+/// A call that fails, such as `1 / 0`, is not folded, so that its error arises only for rows that reach the call.
 enum ConstantFolding {
     /// Folds one operation with folded operands.
     static func fold(_ expression: Expression) -> Expression {
         switch expression {
         case .column, .slot, .literal: return expression
         case .call(let key, let arguments, _):
-            // A plug-in may trap, so it runs only for rows that need it, and where a trap is put down to its view.
+            // A plug-in's function may crash. So it runs only for rows that need it, inside the view, where a crash can
+            // be attributed to that view.
             guard arguments.allSatisfy({ $0.literalValue != nil }), !key.hasPrefix(PluginSignature.keyPrefix) else {
                 return expression
             }
@@ -71,7 +74,7 @@ enum ConstantFolding {
         return drawn(expression)
     }
 
-    /// The expression with the values of its parameters, for a place that needs a literal.
+    /// Puts the values of the statement's parameters into a constant expression, for a clause that needs a literal.
     static func settled(_ expression: Expression) -> Expression {
         guard expression.readsParameters, expression.isConstant, let parameters = Parameters.current else {
             return expression

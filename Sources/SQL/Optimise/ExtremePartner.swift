@@ -1,8 +1,9 @@
 internal import Dataflow
 
-/// An optimiser rule for `EXISTS` and `NOT EXISTS` with an inequality. Whether any right row of a key is greater than a
-/// left row, smaller or different, depends only on the greatest and the least right row. So the right side is reduced
-/// to these extremes, and a new row need not count its partners.
+/// An optimiser rule for `EXISTS` and `NOT EXISTS` with an inequality, such as `EXISTS (SELECT FROM b WHERE b.k = a.k
+/// AND b.x > a.x)`. As written, each new row would be compared with all rows of its key on the other side. But the
+/// answer depends only on the greatest `b.x` of the key (for `<` on the least, and for `<>` on both). So the rule
+/// reduces the sub-query's side to these extremes with an aggregate.
 enum ExtremePartner {
     /// Returns the rewritten join. nil unless it is a semi or anti join with one such comparison, and no other
     /// condition.

@@ -1,7 +1,8 @@
 internal import Dataflow
 
-/// Rule: a condition is checked as soon as its columns are available. On the way, a limit on a row number becomes a
-/// top-n (``RowNumberBound``), and equalities over a product become a join (``JoinKeys``).
+/// An optimiser rule that moves each condition of a plan as close to the tables as possible, so that joins and
+/// aggregates process and store fewer rows. On the way, a limit on a row number becomes a top-n (``RowNumberBound``),
+/// and a cross product with equalities between its sides becomes a keyed join (``JoinKeys``).
 enum FilterPushdown {
     static func apply(_ plan: Plan) throws(Failure) -> Plan { try push([], into: plan) }
 
@@ -23,7 +24,8 @@ enum FilterPushdown {
         case .asOf(let left, let right, let join): return try push(conditions, left, right, join)
         case .repeated(let input): return .repeated(try push(conditions, into: input))
         case .shared(let input, true):
-            // Plain comparisons may pass a fence, because look-ups by keys and indexes need them.
+            // A fence keeps conditions away from rows that the reader must not see. Plain comparisons may pass it,
+            // because they cannot fail, and look-ups by keys and indexes need them.
             let (below, above) = split(conditions) { $0.onlyCompares && $0.columnsUsed.allSatisfy(input.isStored) }
             return .filtered(.shared(try push(below, into: input)), above)
         case .shared(let input, _): return .filtered(.shared(try push([], into: input)), conditions)

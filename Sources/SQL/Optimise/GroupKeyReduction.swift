@@ -1,8 +1,8 @@
 internal import Dataflow
 
-/// Rule: if GROUP BY has both the start and the end of a window, only the start is used as a key. This makes keys
-/// smaller, and rows that are partitioned by the start need no second exchange. The end is computed from the start
-/// afterwards.
+/// An optimiser rule for `GROUP BY window_start, window_end` over tumbling windows. The end follows from the start, so
+/// the rule groups by the start alone, and computes the end afterwards. This makes keys smaller, and rows that are
+/// already spread over the workers by the start need not be moved again.
 enum GroupKeyReduction {
     static func apply(_ plan: Plan) -> Plan {
         let plan = plan.with(inputs: plan.inputs.map(apply))

@@ -1,11 +1,12 @@
 internal import Dataflow
 
-/// An optimiser rule that finds the limits which a join's condition puts on the distance between its two sides, however
-/// they are written. It adds each limit as a *bound* in the normal form `f(a) <= g(b) + distance`. All later rules and
-/// the join's own search read only that form.
+/// A join can search an ordered index, and delete old rows, if its condition limits how far apart the values of its two
+/// sides may be. Users write such limits in many ways: `abs(a.x - b.x) < 5`, `OVERLAPS`, or a range that contains a
+/// time. This optimiser rule recognises them, and adds each limit to the condition as a *bound* in the normal form
+/// `f(a) <= g(b) + distance`. All later rules and the join's own search read only that form.
 ///
 /// A bound only narrows the search. It is true for each pair that the written condition accepts, also with NaN and
-/// infinite values. The written condition stays after it, and decides.
+/// infinite values. The written condition stays after the bound, and decides.
 enum JoinBounds {
     static func apply(_ plan: Plan) -> Plan {
         let plan: Plan = plan.with(inputs: plan.inputs.map(apply))
@@ -15,8 +16,8 @@ enum JoinBounds {
         let pairs: Plan = .cross(left, right, location: -1)
         let width: Int = left.types.count
         var conjuncts: [Expression] = []
-        // A search uses no limit behind a condition that may fail. So conditions that have bounds wait behind further
-        // limits, but not behind anything else whose errors they may guard against.
+        // The search ignores limits that follow a condition which may fail. So a written condition that has bounds is
+        // moved after further limits, but not after any other condition whose errors it may guard against.
         var waiting: [Expression] = []
         for written in withoutNegations(condition, width: width) {
             let bounds: [Expression] = bounds(of: written, over: pairs, width: width)

@@ -1,10 +1,11 @@
 internal import Dataflow
 
-/// Rule: a product with equalities between its sides becomes an equi-join. The equalities may come from ON, USING or
-/// WHERE.
+/// An optimiser rule that turns `FROM a, b, c WHERE a.x = b.x AND …`, a cross product with conditions, into joins on
+/// keys, so that not every combination of rows is formed. The equalities may come from ON, USING or WHERE.
+/// ``FilterPushdown`` calls it.
 ///
-/// Several relations are joined in the order that ``JoinOrder`` considers best. Conditions on one relation go below the
-/// joins. The first join with all columns of another condition checks it.
+/// The relations are joined in the order that ``JoinOrder`` considers best. A condition on one relation is checked
+/// before the joins. Any other condition is checked by the first join that has all of its columns.
 enum JoinKeys {
     /// One relation of the product.
     private struct Part {

@@ -1,11 +1,12 @@
 internal import Dataflow
 
-/// Rule: three or more relations are joined in an order that keeps intermediate results small, as far as statistics
-/// show it, or else keys and filters.
+/// Chooses the order in which three or more relations are joined, because a bad order makes huge intermediate results.
+/// It estimates their sizes from statistics or, without statistics, from keys and filters (``Cardinality``, below).
+/// ``JoinKeys`` calls it.
 ///
 /// The method is greedy. It begins with the pair that has the smallest estimated join, and then always adds the
-/// relation that adds least. Of equal ones, a query takes the first in the text, and a view the first by name. Two
-/// relations keep their order.
+/// relation that adds the fewest rows. On a tie, a query takes the first relation in the text, and a view the first by
+/// name. Two relations keep their order.
 enum JoinOrder {
     /// The order of the joins, as indices into `plans`. `columns` gives the numbers of their columns in `conditions`.
     static func ordered(_ plans: [Plan], _ columns: [Range<Int>], _ conditions: [Expression]) -> [Int] {
@@ -109,7 +110,7 @@ enum JoinOrder {
     }
 }
 
-/// Rough numbers of rows. Only their order matters.
+/// Guesses the number of a plan's rows without statistics. The guesses serve to compare plans with each other.
 enum Cardinality {
     /// The number of rows of a relation about which nothing is known.
     private static let unknown = 1_000_000.0

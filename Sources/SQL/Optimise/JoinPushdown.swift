@@ -1,8 +1,12 @@
 internal import Dataflow
 
-/// Rule: the equalities of an outer, semi or anti join become its keys. Conditions on only one side go below the join
-/// if that does not affect the other side. If a condition above refuses the rows with NULLs that an outer join adds,
-/// the join becomes a simpler one (``NullRejection``).
+/// The part of the optimiser's ``FilterPushdown`` that handles outer joins, semi joins (`EXISTS`) and anti joins (`NOT
+/// EXISTS`), where moving a condition carelessly would change the result.
+///
+/// The equalities of the join's condition become its keys (``JoinSides``, below, collects them). A condition on only
+/// one side is checked before the join, if that does not affect the rows of the other side. If a later condition
+/// rejects the NULL-padded rows of an outer join (``NullRejection``), a full join becomes a left join, and a left join
+/// an inner one.
 enum JoinPushdown {
     static func push(_ conditions: [Expression], _ left: Plan, _ right: Plan, _ join: Plan.Join) throws(Failure) -> Plan
     {

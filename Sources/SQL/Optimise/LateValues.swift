@@ -1,11 +1,12 @@
 internal import Dataflow
 
-/// An optimiser rule that moves values which may fail, and which a join does not read, from before the join to after
-/// it.
+/// An optimiser rule that postpones computations which may fail, such as a division or a cast, until after a join that
+/// does not read their values.
 ///
-/// In a query, a row without a partner then causes no error, as in PostgreSQL. In a view, this is done where an outer
-/// join may leave a side out: a value that fails then removes only the joined row. Before the join it would remove a
-/// partner, and the other side's row would show as if it had none.
+/// In a query, a row that finds no partner then causes no error, as in PostgreSQL. In a materialized view, a row whose
+/// computation fails is left out, and the rule applies to the optional sides of outer joins. A failure after the join
+/// removes only the joined row. A failure before the join would remove the partner, and the other side's row would
+/// wrongly show as having none.
 struct LateValues {
     let mode: QueryBinder.Mode
 

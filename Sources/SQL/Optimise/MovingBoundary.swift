@@ -1,8 +1,11 @@
 internal import Dataflow
 
-/// Rule: in a view, a comparison with a value that moves, as in `x > (SELECT avg(x) FROM t)`, is a semi join.
+/// An optimiser rule for a materialized view that filters by a changing value, as in `WHERE x > (SELECT avg(x) FROM
+/// t)`. Planned as an ordinary join, every row would carry the average, and each change of the average would replace
+/// all rows.
 ///
-/// The value is then no part of the rows. So when it moves, only the rows between its old and its new place change.
+/// The rule uses a semi join instead, which only tests the rows and adds no column to them. When the average moves,
+/// only the rows between its old and its new value then change.
 enum MovingBoundary {
     /// A join with the value's side, which keeps some of the other side's rows.
     private typealias Step = (kind: OperatorKind.Join.Kind, condition: Expression)

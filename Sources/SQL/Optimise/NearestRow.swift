@@ -1,11 +1,11 @@
 internal import Dataflow
 
-/// An optimiser rule that turns a query for "the latest row before this one" into an ASOF join, however the query is
-/// written.
+/// An optimiser rule that turns a query for "the latest row before this one", such as the last price before each trade,
+/// into an ASOF join, which finds that row directly.
 ///
-/// `LATERAL … LIMIT 1`, a sub-query with `max`, and a row number of 1 over a join would all pair each row with all
-/// earlier ones, and then keep one pair. A limit in the other direction is checked on that pair, because no row further
-/// away would pass if it fails.
+/// Users write this with `LATERAL … LIMIT 1`, a sub-query with `max`, or a row number of 1 over a join. As written,
+/// each would pair a row with all earlier rows, and then keep one pair. A further condition such as "at most an hour
+/// earlier" is checked on the nearest row only, because no row further away would pass if that one fails.
 enum NearestRow {
     static func apply(_ plan: Plan) -> Plan {
         let plan: Plan = plan.with(inputs: plan.inputs.map(apply))

@@ -1,8 +1,9 @@
 internal import Dataflow
 
-/// Rewrites a bound ``Plan`` into an equivalent plan that is cheaper to run, before ``Lowering`` turns it into
-/// operators. It applies a fixed sequence of rules, each of which is a type of its own. Some rules apply only to
-/// maintained views.
+/// Rewrites a query's ``Plan``, the tree of filters, joins and aggregates that the binder has made of the SQL, into an
+/// equivalent plan that is cheaper to run. ``Lowering`` then turns the result into operators. The optimiser applies a
+/// fixed sequence of rules, each of which is a type of its own. Some rules apply only to materialized views (the mode
+/// `maintained`). This file also has the helpers with which the rules walk and rebuild a plan.
 enum Optimiser {
     static func optimise(_ plan: Plan, for mode: QueryBinder.Mode) throws(Failure) -> Plan {
         let types: [DataType] = try PlanCheck.types(of: plan, after: "binding")

@@ -1,7 +1,7 @@
 internal import Dataflow
 
-/// Rule: conditions that all alternatives share are checked once. `a AND b OR a AND c` becomes `a AND (b OR c)`, so
-/// that `a` can become a join's key or go below it.
+/// An optimiser rule that pulls the conditions which all alternatives of an `OR` share out of that `OR`: `a AND b OR a
+/// AND c` becomes `a AND (b OR c)`. ``FilterPushdown`` can then make `a` a join's key, or check it before the join.
 ///
 /// Both forms have the same value. The second one causes no new errors, because `a` is either checked first in all
 /// alternatives or cannot fail.

@@ -1,8 +1,9 @@
 internal import Dataflow
 
-// The context of one run of the optimiser: the statistics of the relations, and the join orders that a view's former
-// version had. A new version keeps these orders, so that it can take over the former state. The rules reach the context
-// through a task-local value.
+// The optimiser orders joins by the sizes of the tables, which change over time. If a replaced view got another join
+// order for that reason, it could not take over the state of its former version. `Planning` is the context of one run
+// of the optimiser: it has the tables' statistics and the former version's join orders, prefers these orders, and
+// records the chosen ones for the next version. The optimiser's rules reach it through a task-local value.
 
 /// What the rules know besides the plan.
 // SAFETY: only the thread that compiles its statement uses it.

@@ -1,7 +1,8 @@
 internal import Dataflow
 
-/// Rule: a comparison of a column with a constant also applies to columns that equal it. From `a.id = b.id AND a.id <
-/// 9` follows `b.id < 9`, so that both sides of the join keep fewer rows.
+/// An optimiser rule that copies a comparison with a constant to the columns that equal the compared one. From `a.id =
+/// b.id AND a.id < 9` follows `b.id < 9`, so both sides of the join can be filtered, and the join keeps fewer rows.
+/// ``JoinKeys`` applies it.
 enum PredicateTransitivity {
     static func apply(_ conditions: [Expression]) -> [Expression] {
         var equals: [(Int, Int)] = []

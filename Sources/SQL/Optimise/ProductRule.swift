@@ -1,15 +1,13 @@
 internal import Dataflow
 
-/// Keeps a join without an equality from comparing every pair of rows, where a better way is known.
-///
-/// Rule: how a join without an equality is done. The first possible way is used:
-///
+/// An optimiser rule for a join without an equality between its sides. Such a join has no key, and would compare every
+/// pair of rows (the cross *product*). The rule uses the first of these methods that fits:
 /// - An `OR` of equalities becomes a join for each of them (``AlternativeJoin``).
 /// - In a view, if a condition keeps two times within a span, windows of that span become the key (``BandJoin``).
 /// - For inequalities, an ordered index finds the rows to compare (``RangeJoin``).
 /// - Otherwise every pair is compared.
 ///
-/// If there is no key, one side is sent to all workers.
+/// If the join still has no key, one side is sent to all workers.
 enum ProductRule {
     static func apply(_ plan: Plan, _ mode: QueryBinder.Mode) -> Plan {
         let plan = plan.with(inputs: plan.inputs.map { apply($0, mode) })
@@ -17,15 +15,15 @@ enum ProductRule {
             !left.isAtMostOneRow, !right.isAtMostOneRow
         else { return plan }
         if let keyed = keyed(left, right, join, mode) {
-            // It names a side more than once. With shared parts in it, the plan of a recursion would double with each
-            // level, so ``Lowering`` does it, where a side is one operator.
+            // The rewritten join names a side more than once. If a side has shared parts, the plan of a recursion would
+            // double with each level. So ``Lowering`` does the rewrite then, when each side is just one operator.
             return left.hasSharedParts || right.hasSharedParts ? plan : keyed
         }
         return RangeJoin.apply(left, right, join) ?? plan
     }
 
-    /// The join by keys that its condition does not have as they are. nil if there are none. `sides` stand for the
-    /// sides in the result.
+    /// Rewrites a join without keys into joins with keys that are derived from its condition. Returns nil if no keys
+    /// can be derived. If `sides` is given, the result reads these plans instead of `left` and `right`.
     static func keyed(
         _ left: Plan, _ right: Plan, _ join: Plan.Join, _ mode: QueryBinder.Mode, over sides: (Plan, Plan)? = nil
     ) -> Plan? {

@@ -1,7 +1,8 @@
 internal import Dataflow
 
-/// Rule: two projections in a row become one, unless something would be computed twice. A projection that changes
-/// nothing is removed.
+/// An optimiser rule that tidies up projections (the steps that compute a select list), of which sub-queries and other
+/// rules leave many. Two projections in a row become one, unless a value would then be computed twice. A projection
+/// that changes nothing is removed. Rows then pass through fewer operators.
 enum ProjectMerge {
     static func apply(_ plan: Plan) -> Plan {
         let plan = plan.with(inputs: plan.inputs.map(apply))

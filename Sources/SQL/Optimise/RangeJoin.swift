@@ -1,8 +1,10 @@
 internal import Dataflow
 
-/// Rule: if a join without an equality compares its sides by order, as in `a.price BETWEEN b.low AND b.high` or
-/// `a.start < b.end AND b.start < a.end`, it finds the pairs in an ordered index. So does a join on ranges
-/// that contain or overlap, and on bands with an open end. The condition itself is still checked.
+/// An optimiser rule for a join that has no equality, but compares its sides by order, as in `a.price BETWEEN b.low AND
+/// b.high` or `a.start < b.end AND b.start < a.end`. Instead of comparing every pair of rows, such a join can look for
+/// partners in an ordered index. The rule picks an upper and a lower limit for that search from the condition. It also
+/// understands the range operators `@>`, `<@` and `&&`, and `x < high OR high IS NULL`. The condition itself is still
+/// checked. ``ProductRule`` applies the rule.
 enum RangeJoin {
     /// A comparison of an expression over the left columns with one over the right columns.
     private struct Bound {

@@ -1,7 +1,9 @@
 internal import Dataflow
 
-/// Rule: a limit on a row number, rank or dense rank makes it a top-n: `rn <= n`, `rn < n`, `n >= rn`, `rn = 1` or `rn
-/// BETWEEN 1 AND n`.
+/// An optimiser rule for "the first n rows of each group", which SQL writes as a filter on `row_number()`, `rank()` or
+/// `dense_rank()`: `rn <= n`, `rn < n`, `n >= rn`, `rn = 1` or `rn BETWEEN 1 AND n`. Numbering all rows only to drop
+/// most of them is costly, so the rule replaces the function and the filter by a top-n step. ``FilterPushdown`` calls
+/// it with the conditions that follow the function.
 enum RowNumberBound {
     static func apply(
         _ input: Plan, partitionBy: [Int], orderBy: [SortKey], location: Int, conditions: [Expression]

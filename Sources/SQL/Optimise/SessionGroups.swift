@@ -1,7 +1,11 @@
 internal import Dataflow
 
-/// Rule: if groups are complete sessions, the session's start alone is the key. Its end is the last of the group's
-/// times plus the gap. So a growing session need not send its rows again, and the group ends with the session.
+/// An optimiser rule for aggregates over session windows, as in `GROUP BY user_id, window_start, window_end`. A
+/// session's end moves with each new row. With the end in the group key, all rows of the session would have to be sent
+/// again, to a new group, each time.
+///
+/// So the rule takes the end out of the key, and computes it after the aggregate as the group's latest time plus the
+/// session's gap. The group's state can then also be deleted when the session has ended.
 enum SessionGroups {
     static func apply(_ plan: Plan) -> Plan {
         let plan = plan.with(inputs: plan.inputs.map(apply))

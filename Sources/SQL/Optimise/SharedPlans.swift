@@ -1,7 +1,9 @@
 internal import Dataflow
 
-/// Rule: if a part of a query is used several times and keeps state, it stays separate, so that it is computed and kept
-/// once. All other parts are merged into the query.
+/// An optimiser rule that decides which reusable parts of a query, such as its `WITH` queries, stay separate. They
+/// arrive wrapped in `Plan.shared`, which other rules do not optimise across. The wrapper stays if the part is used
+/// several times and keeps state, as a join does, so that this state is computed and stored once. It also stays if it
+/// is a fence, which keeps outer conditions away from hidden rows. All other parts are merged into the query.
 enum SharedPlans {
     static func apply(_ plan: Plan) -> Plan {
         var counts: [Plan: Int] = [:]

@@ -1,11 +1,12 @@
 internal import Dataflow
 
-/// An optimiser rule that turns a view's conditions on `now()`, the clock, into a filter that rows enter and leave as
-/// time passes. An example is `ts > now() - INTERVAL '1 hour'`.
+/// A materialized view may filter by the clock, as in `WHERE ts > now() - INTERVAL '1 hour'`. Its rows must then enter
+/// and leave as time passes, even if no input changes. This optimiser rule turns such a condition into a *temporal
+/// filter*, an operator that knows for each row from when and until when the row is shown.
 ///
-/// Such a condition compares the clock, moved by constants, with a time of the row. AND may combine it with other
-/// conditions. ``ClockComparisons`` handles such comparisons in other places. The clock cannot be used otherwise,
-/// because rows would then change with every tick.
+/// The condition must compare `now()`, moved or rounded by constants, with a time of the row. AND may combine it with
+/// other conditions. ``ClockComparisons`` handles such comparisons outside of plain filters. A view cannot use the
+/// clock in any other way, because its rows would then change with every tick.
 enum TemporalFilters {
     static func apply(_ written: Plan) throws(Failure) -> Plan {
         var normal: [Expression: Expression] = [:]

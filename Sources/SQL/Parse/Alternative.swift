@@ -1,6 +1,7 @@
 internal import CPgQuery
 
-/// Hints about what to use instead of an unsupported statement.
+/// When a user sends a PostgreSQL statement that Dataprism does not support, such as CREATE TRIGGER, the error should
+/// say what to do instead. This type gives that hint for the statement's node in the parse tree.
 enum Alternative {
     static func hint(_ node: TreeReader.Node) -> String? {
         let value = node.pointee

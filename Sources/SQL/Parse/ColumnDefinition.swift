@@ -1,7 +1,9 @@
 internal import CPgQuery
 internal import Dataflow
 
-/// The text of a column in CREATE TABLE, split by PostgreSQL's grammar into the parts that ALTER TABLE replaces.
+/// ALTER TABLE changes a table by editing its stored CREATE TABLE text. To change only a column's type or default, it
+/// needs that column's text in pieces. This type parses one definition, such as `price numeric NOT NULL DEFAULT 0`,
+/// into the name, the type and the clauses, each as the user wrote it, and joins the edited pieces again.
 struct ColumnDefinition {
     struct Clause {
         enum Kind: Sendable {

@@ -1,9 +1,11 @@
 internal import Dataflow
 
-/// Reads the long lists of `IN (…)` and `ARRAY[…]` that have only plain constants and parameters, or rows of these.
+/// Saves memory when a statement has a very long list, such as `id IN (1, 2, …)` with thousands of values.
 ///
-/// libpg_query's tree takes about 500 bytes for each constant. So it sees only the first item of such a list, and the
-/// ``TreeReader`` takes the others from here.
+/// libpg_query, the PostgreSQL parser that Dataprism uses, takes about 500 bytes for each constant in its tree. So this
+/// type reads the long lists of `IN (…)` and `ARRAY[…]` itself, if they have only plain constants and parameters, or
+/// rows of these. libpg_query sees only the first item of such a list, and ``TreeReader``, which converts the tree,
+/// takes the other items from here.
 final class ConstantLists {
     /// The bytes of the statement that libpg_query does not see, in ascending order.
     private(set) var hidden: [Range<Int>] = []

@@ -3,7 +3,8 @@ package import Dataflow
 // Tells what a CREATE statement defines, and under which name, from its first words alone. That needs neither a catalog
 // nor a statement that is valid to its end.
 
-/// What a CREATE statement defines. The raw values are the words of the statement, and releases store them.
+/// What a CREATE statement defines. The raw values are the words of the statement. They are stored in the history of
+/// the pipeline's changes (its releases).
 package enum DefinitionKind: String, Sendable {
     case table = "TABLE"
     case view = "VIEW"

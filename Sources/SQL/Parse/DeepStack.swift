@@ -3,10 +3,13 @@ import Glibc
 import Synchronization
 internal import Threads
 
-/// Runs work on threads with stacks that are deep enough for the compiler's recursion.
+/// Parsing and compiling SQL recurses over the statement's tree, and a deeply nested statement would overflow an
+/// ordinary thread's stack. This type runs such work on a small pool of threads with very large stacks. For a client's
+/// statement, it also stops the work when the client cancels or the memory budget is used up, and turns a trap in the
+/// compiler into an error for that statement.
 ///
-/// The threads stay alive. The reason is that libpg_query creates a thread-specific key in every thread that parses,
-/// and never deletes it. A process has only 1 024 of them.
+/// The threads stay alive. The reason is that libpg_query, the PostgreSQL parser, creates a thread-specific key in
+/// every thread that parses, and never deletes it. A process has only 1 024 of them.
 enum DeepStack {
     /// This is address space, not memory. A page counts only once it is used. libpg_query and protobuf-c take up to 3
     /// KiB for a level of the parse tree, and debug builds of the binder about 6 KiB. ``Limits/chainMax`` limits the
@@ -46,9 +49,9 @@ enum DeepStack {
         return try outcome.get()
     }
 
-    /// Runs `body`, which compiles this many bytes of text, on one of the threads. nil if the caller's task is
-    /// cancelled first, or if there is no thread. Running work then stops at its next ``checkWanted()``.
-    /// So it does if it takes more than `budget` allows.
+    /// Runs `body`, which compiles this many bytes of text, on one of the threads. Returns nil if the caller's task is
+    /// cancelled first, or if there is no thread. Running work stops at its next ``checkWanted()`` after a
+    /// cancellation, or once it takes more memory than `budget` allows.
     static func run<Value: Sendable>(
         bytes: Int, budget: MemoryBudget?, _ body: @escaping @Sendable () -> Result<Value, SQLError>
     ) async -> Result<Value, SQLError>? {
@@ -202,7 +205,7 @@ enum DeepStack {
             return add(body) != nil
         }
 
-        /// The calling thread is about to end.
+        /// Starts a thread to replace the calling one, which is about to end.
         func replaceThread() {
             pthread_mutex_lock(mutex)
             if !start() { threads -= 1 }

@@ -1,13 +1,14 @@
 internal import CPgQuery
 internal import Dataflow
 
-/// Writes clauses of other dialects in PostgreSQL's grammar, with names that mark them. Their words are not reserved,
-/// so this is done only for a text that PostgreSQL refuses.
-///
+/// Dataprism accepts a few clauses of other SQL dialects, such as `QUALIFY`, but uses PostgreSQL's parser, which lacks
+/// them. This type finds the text edits that disguise each clause as valid PostgreSQL, with a special name (`mark`) by
+/// which ``TreeReader`` recognises the clause in the tree. The clauses' words are not reserved and may be ordinary
+/// names, so ``Excerpt`` makes these edits only after the parser has refused the text.
 /// - `QUALIFY x` becomes `WINDOW mark AS (PARTITION BY x)`.
 /// - `lag(x) IGNORE NULLS` and `lag(x IGNORE NULLS)` become `lag(x, mark)`.
 /// - `t MATCH_RECOGNIZE (…)` becomes `t CROSS JOIN mark()`. ``PatternSyntax`` reads the rest.
-/// - A generated column that is `VIRTUAL`, or has no such word, becomes `STORED`. They are the same here.
+/// - A generated column that is `VIRTUAL`, or has no such word, becomes `STORED`. They are the same in Dataprism.
 struct ForeignClauses {
     static let mark: String = "? clause"
 

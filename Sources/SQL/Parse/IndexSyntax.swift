@@ -1,10 +1,11 @@
 internal import Dataflow
 
-/// A stored ``RelationIndex/definition``, such as `USING btree (a, lower(b) DESC) INCLUDE (c) WHERE d`, split into its
-/// parts.
+/// The catalog stores an index's definition as text (``RelationIndex/definition``), such as `USING btree (a, lower(b)
+/// DESC) INCLUDE (c) WHERE d`. Code that needs the parts, for example to rename a column in them, uses this type to
+/// find the keys, the included columns and the predicate.
 ///
-/// The parts are ranges and not trees, because an index that is not unique may have expressions that nothing here can
-/// read.
+/// The parts are byte ranges of the text and not syntax trees, because an index that is not unique may have expressions
+/// that Dataprism cannot parse.
 struct IndexSyntax {
     /// The columns and expressions, without their orders.
     private(set) var keys: [Range<Int>] = []

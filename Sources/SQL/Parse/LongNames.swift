@@ -1,7 +1,9 @@
-/// Restores the full names that libpg_query cuts to 63 bytes, and refuses them where no existing relation is meant.
+/// Users can name a relation by its full name in one pair of quotes, as in `"shop.orders.dead"` or
+/// `staged."shop.orders"`. PostgreSQL's limit of 63 bytes then applies to each dotted part. But libpg_query, the
+/// PostgreSQL parser, sees a single identifier and cuts it to 63 bytes.
 ///
-/// A full name is one quoted text, as in `"shop.orders.dead"` or `staged."shop.orders"`. The limit applies to each
-/// part.
+/// This type keeps the uncut names of one statement. ``TreeReader`` takes such a name from here wherever the statement
+/// refers to an existing relation. A long name that is left over stood somewhere else, and is refused as too long.
 final class LongNames {
     private let text: [UInt8]
     private let tokens: ArraySlice<Token>

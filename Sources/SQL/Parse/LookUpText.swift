@@ -1,7 +1,8 @@
 package import Dataflow
 
-/// Recognises `SELECT columns FROM view WHERE column = value AND …` without the parser, which takes longer than finding
-/// the row. Every other text is left to the parser.
+/// A fast path for the commonest query of an application, which fetches a row by its key: `SELECT columns FROM view
+/// WHERE column = value AND …`. Running the full SQL parser would take longer than finding the row. So this type
+/// recognises that one form from the tokens, and returns a ``LookUp``. Every other text is left to the parser.
 package struct LookUpText {
     private let text: [UInt8]
     private var rest: ArraySlice<Token>

@@ -1,7 +1,8 @@
 internal import Dataflow
 
-// Substitutes a project's variables, written `${name}`, in SQL text before it is parsed. So the same files can serve
-// several environments.
+// A project's SQL files may contain variables, written `${name}`, so that the same files can serve several
+// environments, such as test and production. This file replaces the variables by their values before the text is
+// parsed.
 
 extension SQLText {
     /// The text with a value in the place of each `${name}`, except in comments. Within quotes, the value's own quotes

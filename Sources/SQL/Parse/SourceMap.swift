@@ -1,4 +1,7 @@
-/// Maps the bytes of a statement to positions in the text that the user typed. A statement is a part of that text.
+/// A client may send several statements in one text, and expects an error's position in characters of that whole text.
+/// The compiler knows only a byte offset within one statement. This type converts the compiler's ``Failure`` into the
+/// client's error with that position. If the statement looks like another product's SQL, it also adds advice on how to
+/// write it for Dataprism (``ForeignText``).
 struct SourceMap {
     /// The statement as typed, as bytes.
     let original: [UInt8]

@@ -1,7 +1,9 @@
 internal import CPgQuery
 internal import Dataflow
 
-// Lets one of Dataprism's own statements end with a SET or RESET clause, which PostgreSQL's parser then reads.
+// A statement that Dataprism parses itself may end with a clause such as `SET name = value` or `RESET name`. That
+// clause must have exactly the syntax of PostgreSQL's SET and RESET statements. So this extension hands the rest of the
+// text to PostgreSQL's parser, and returns the result as a `SessionCommand`.
 
 extension StatementParser {
     /// Reads the rest of the statement as a SET or a RESET of the session, which must come next. nil for other

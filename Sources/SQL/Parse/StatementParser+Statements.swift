@@ -73,8 +73,9 @@ extension StatementParser {
         guard let furthest = missed.map({ $0.error.location ?? .max }).max() else { return postgres }
         let nearest = missed.filter { ($0.error.location ?? .max) == furthest }
         let forms = nearest.map(\.form).joined(separator: " or ")
-        // PostgreSQL may also have understood a statement that we refuse. The place of that error is 0, or none.
-        // It does not look into the body of a function.
+        // PostgreSQL's parser may have understood a statement that Dataprism refuses. That error has the location 0, or
+        // none. For CREATE FUNCTION, Dataprism's own error is better, because PostgreSQL's parser does not read the
+        // body.
         if postgres.code != .syntaxError, [CreateFunction.form, ReplaceFunction.form].contains(nearest[0].form) {
             return nearest[0].error
         }

@@ -1,8 +1,12 @@
 internal import CPgQuery
 internal import Dataflow
 
-/// Reads one statement from left to right. It reads words and names itself, and hands queries, expressions, lists of
-/// columns and options to PostgreSQL's parser.
+/// Parses one SQL statement from left to right.
+///
+/// Dataprism has statements that PostgreSQL's parser (libpg_query) does not know, such as CREATE SINK. Each of them
+/// parses itself with the methods of this type, which is a cursor over the statement's tokens. The type reads keywords,
+/// names and constants itself. It hands the standard parts (queries, expressions, column lists and options, or a whole
+/// PostgreSQL statement) to PostgreSQL's parser.
 package struct StatementParser {
     let text: [UInt8]
     var rest: ArraySlice<Token>

@@ -1,8 +1,10 @@
 internal import CPgQuery
 internal import Dataflow
 
-// Parses `ASOF JOIN` and `FOR SYSTEM_TIME AS OF`, which PostgreSQL's grammar lacks. `TimeJoins` rewrites them into
-// syntax that PostgreSQL accepts, with a special name as a mark, and `TreeReader` recognizes that mark in the tree.
+// `ASOF JOIN` and `FOR SYSTEM_TIME AS OF` join each row with the partner row that was valid at its time. Dataprism uses
+// PostgreSQL's parser, whose grammar lacks both. So `TimeJoins` rewrites their text into syntax that the parser
+// accepts, using a special name (`mark`). The extension of `TreeReader` below recognises that name in the parse tree,
+// and restores the join as an `AsOfSyntax`.
 
 /// A join as of a time, as written.
 struct AsOfSyntax: Sendable {

@@ -1,5 +1,8 @@
-/// One token of SQL text. Tokens have just enough detail to split a text into statements, and to parse the statements
-/// that Dataprism adds to PostgreSQL's.
+// Dataprism's own tokeniser for SQL. PostgreSQL's parser reads whole standard statements, but Dataprism must also split
+// a text into statements, parse the statements that it adds, and find positions for editing stored SQL. This file has
+// the `Token`, the `Lexer` that makes tokens, and helpers that split lists of tokens at brackets and commas.
+
+/// One token of SQL text: its kind, and its byte range in the text.
 struct Token {
     enum Kind {
         /// An identifier or keyword without quotes.

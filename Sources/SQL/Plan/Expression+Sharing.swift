@@ -1,8 +1,11 @@
 package import Dataflow
 
-/// Substitutes values into expressions without letting the expressions double in size at each level of nesting. A value
-/// that is used several times is copied while that is cheap, because the planner's rules see through copies. Otherwise
-/// the value is *shared*: it stands once, and its uses refer to it. See ``Expression/sharingKey``.
+/// The compiler often substitutes one expression into another, as when it merges two select lists. If `x + x` is
+/// applied to `y + y`, and so on, the tree doubles at each level, and a short statement could fill the memory.
+///
+/// This extension substitutes without that growth. A value that is used several times is copied while the copies are
+/// small, because the optimiser's rules can analyse only plain trees. A larger value is *shared*: it stands once, like
+/// a `let` binding, and its uses refer to it by number. See ``Expression/sharingKey``.
 extension Expression {
     /// The nodes that the copies of one value may add.
     private static let copiesMax: Int = 200

@@ -1,8 +1,9 @@
 internal import Dataflow
 
-/// The steps of a ``Plan`` that have one input and keep its columns, such as window functions, sessions and
-/// set-returning functions. The optimiser treats them all alike, and this type tells it what differs: each step's
-/// results, the conditions that can go below it, and the columns that it needs.
+/// The steps of a query's ``Plan`` that have one input and keep its columns, such as window functions, session windows
+/// and set-returning functions like `unnest`. They are one case of the plan, so that the optimiser's rules need not
+/// know each of them. The rules ask this type instead: which columns a step adds, which conditions may be checked
+/// before the step, and which input columns it needs.
 enum Analytic: Hashable {
     case expand(OperatorKind.Expand)
     case session(OperatorKind.Session)

@@ -1,8 +1,10 @@
 internal import Dataflow
 
-/// The planner's rules for an ASOF join, which matches each left row with the right row that is nearest in time. The
-/// join needs rules of its own, because a condition must not be pushed down to remove a right row: another row would
-/// take its place.
+/// An ASOF join matches each left row with the one right row that is nearest in time, such as a trade with the last
+/// price before it. The optimiser cannot treat it like other joins: filtering out a right row early, for example, would
+/// make another row the nearest. This file has the optimiser's special cases for that join: which columns it reads,
+/// which conditions may be checked before it, and how ties between right rows with the same time are broken. It also
+/// has a helper that sets the right columns to NULL where a match fails a further condition.
 extension OperatorKind.AsOf {
     var leftRead: Set<Int> { Set(leftKeys + [leftTime] + [leftCommit].compactMap(\.self)) }
     var rightRead: Set<Int> { Set(rightKeys + [rightTime] + tieBy.map(\.column) + [rightCommit].compactMap(\.self)) }
@@ -55,8 +57,8 @@ extension ArrivalOrder {
             keys: first.keys, isByValue: first.isByValue)
     }
 
-    /// The column that numbers the transactions of the events whose append time is in the column `time`. The order of arrival
-    /// has that number right behind the append time.
+    /// Returns the column that numbers the transactions of the events whose append time is in the column `time`. In the
+    /// sort keys of the arrival order, that column directly follows the append time.
     private static func commit(in rows: Ordered, beside time: Int) -> Int? {
         let types: [DataType] = rows.plan.types
         func origin(_ column: Int) -> (table: RelationID, name: String)? {

@@ -1,9 +1,11 @@
 internal import Dataflow
 
-/// A typed relational plan: the form that a query has between binding and lowering.
+/// The compiler's tree form of a query: scans, filters, joins, aggregates and so on, with all names resolved and all
+/// types known.
 ///
-/// ``QueryBinder`` builds the plan, the rules of ``Optimiser`` rewrite it into equivalent plans, and ``Lowering`` turns
-/// it into dataflow operators. An operation refers to columns by their position in its input, not by name.
+/// ``QueryBinder`` builds the plan from the syntax tree, the rules of ``Optimiser`` rewrite it into cheaper plans with
+/// the same rows, and ``Lowering`` turns it into the dataflow operators that run. An operation refers to columns by
+/// their position in its input, not by name.
 indirect enum Plan: Hashable {
     /// The rows of a relation.
     case leaf(Leaf)

@@ -1,7 +1,8 @@
 internal import Dataflow
 
-/// Builds the plan steps for a scalar sub-query, which may give at most one row. The sub-query's rows are counted by an
-/// aggregate, and the outer row fails if the count is above one.
+/// A sub-query that is used as a value, as in `SELECT (SELECT name FROM …)`, must give at most one row, and more rows
+/// are an error. This type builds the plan steps that enforce this: an aggregate that yields the sub-query's value and
+/// its row count, and a check that fails the outer row if the count is above one.
 enum SingleRow {
     /// PostgreSQL's message for a scalar sub-query.
     static let subquery = "more than one row returned by a subquery used as an expression"

@@ -1,10 +1,14 @@
 internal import Dataflow
 
-/// A limit that a condition puts on the distance between two time columns: `earlier <= later + distance`. The planner
-/// derives such bounds to learn, for example, when a join may delete old rows.
+/// A limit that a condition puts on the distance between two time columns: `earlier <= later + distance`.
 ///
-/// The distance may be more than the condition allows, such as for a month, and the condition may also reject a NULL or
-/// fail. So the condition itself must still be checked.
+/// A join of two streams can delete old rows, and search by time, only if it knows how far apart the times of two
+/// partners may be. Users say that in many ways, such as `a.at < b.at + INTERVAL '1 hour'` or `a.at - b.at < INTERVAL
+/// '1 hour'`. This type extracts the limit from any such comparison, and writes it back as a comparison in one standard
+/// form.
+///
+/// The distance may be greater than the condition allows (a month counts as 31 days), and the condition may also reject
+/// a NULL or fail. So the condition itself must still be checked.
 struct TimeBound {
     let earlier: Int
     let later: Int

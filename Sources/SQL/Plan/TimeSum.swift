@@ -1,8 +1,11 @@
 internal import Dataflow
 
-/// An expression for a time, an interval or a number of seconds, in a normal form: a sum of columns, plus a number of
-/// microseconds from `low` to `high`. The range covers inexact steps, such as months or `date_trunc`. The planner uses
-/// this form to find how far apart two times can be, however the user has written them.
+/// To know when a join or a window may delete old rows, the planner must find out how far apart two times can be,
+/// however the user has written them. This type reduces an expression for a time, an interval or a number of seconds to
+/// a normal form for that purpose: a sum of columns, plus an offset between `low` and `high` microseconds.
+///
+/// The offset is a range because some steps are inexact: `at + INTERVAL '1 month'` is the column `at` plus 28 to 31
+/// days. ``TimeBound`` and ``EventTimeProof`` use this form.
 struct TimeSum {
     private(set) var factors: [Int: Int64] = [:]
     private(set) var low: Int128 = 0

@@ -1,8 +1,12 @@
 internal import Dataflow
 
-/// Follows changed rows from one operator downstream to the views, and finds the columns that carry their values along.
-/// ``SlicePlan`` uses these columns to rebuild only the affected part, or *slice*, of each view after an amendment or a
-/// partial replay.
+/// When a few records of a table are corrected, or a part of a view is computed again, rebuilding all views downstream
+/// in full would be wasteful. If the changed rows belong to customer 7, a view that groups by customer can change only
+/// in the rows of customer 7.
+///
+/// This type finds such links. Starting at the operator whose rows change (the *origin*), it walks the operator graph
+/// downstream, and notes for each operator the columns whose values follow from the origin's rows. ``SlicePlan`` uses
+/// these columns to describe the part (*slice*) of each view that must be rebuilt.
 struct SliceFlow {
     /// For each column, an expression over the rows of the origin node. Each row that changes downstream has the values
     /// that these expressions give for one of the changed rows of the origin.
@@ -16,7 +20,7 @@ struct SliceFlow {
         known[origin.id] = Dictionary(
             uniqueKeysWithValues: origin.types.enumerated().map { ($0, .column($0, type: $1)) })
         for node in nodes where node.id != origin.id {
-            // No amendment moves a watermark.
+            // Correcting records never moves a watermark.
             if case .watermark = node.kind { continue }
             for (port, id) in node.inputs.enumerated() {
                 guard let input: Known = known[id] else { continue }

@@ -1,10 +1,13 @@
 internal import Dataflow
 
-/// Finds the rows that each operator must read in order to rebuild a slice of some views, which is the part of their
-/// rows that meets certain conditions (terms). It works from the views back to the tables.
+/// After a correction, Dataprism may rebuild only a *slice* of a view: the rows that meet some conditions (*terms*),
+/// such as `day = '2024-05-01'`. That saves work only if the operators before the view can skip rows too. This type
+/// walks the operator graph from the views back to the tables, and translates the terms into the rows that each
+/// operator must read. ``SlicePlan`` uses the result. ``TimeRange``, below, translates ranges of time through windows.
 ///
-/// An operator with state can be restricted to a term only if no row outside the term affects a row inside it.
-/// Otherwise the operator must read more rows.
+/// An operator with state can be restricted to a term only if no row outside the term affects a row inside it. A sum by
+/// day can be restricted to one day, but a ranking over all days cannot. The term is then *lost*, and the operator must
+/// read more rows.
 struct SliceNeeds {
     /// A term, and the number of the view's term that it comes from.
     struct Term: Equatable {

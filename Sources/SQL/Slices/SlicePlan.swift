@@ -1,8 +1,10 @@
 package import Dataflow
 import Glibc
 
-// Plans the rebuilding of only a part of a view's rows, a *slice*, so that correcting a few records need not replay the
-// whole log. The file also binds the WHERE, FROM and TO clauses by which a user chooses the slice.
+// A user may ask to compute a part of a view again (a partial *replay*), or may cancel or admit a few records of a
+// table (an *amendment*). Rebuilding every affected view from all logged records would be slow. So this file plans the
+// rebuilding of only a *slice* of each view: the rows that meet some conditions, called *terms*, such as a range of
+// time. It also compiles the WHERE, FROM and TO clauses by which a user chooses the slice.
 
 /// Decides what a partial replay or an amendment must build again: the views of which only a slice of the rows is
 /// rebuilt, the views and sinks that are rebuilt whole, and the reasons why more is built than was asked for.
@@ -114,10 +116,12 @@ package struct SlicePlan: Sendable {
         }
     }
 
-    /// For an amendment of a table without a key. `rows` are all that come or go, with its source's columns. nil if
-    /// they are too many.
+    /// Plans the rebuilding after an amendment of a table without a key.
     ///
-    /// - Parameter isNew: false if it is undone. Dead letters may then come back, so all records must be read.
+    /// - Parameter rows: all rows that are added or removed, with the columns of the table's source. nil if they are
+    ///   too many.
+    /// - Parameter isNew: false if the amendment is being undone. Refused records may then come back, so all records
+    ///   must be read.
     package init(amending table: Relation, rows: [Delta]?, isNew: Bool, _ catalog: Catalog) {
         let readers: [Relation] = catalog.dependents(of: table.id).filter { $0.node != nil }
         whole = readers.map(\.id)

@@ -1,7 +1,8 @@
 package import Dataflow
 
-// Builds the queries by which statements select dead letters, which are the records that a table has refused, or the
-// rows that a sink has failed on. The user's WHERE condition is applied to the relation that lists these dead letters.
+// Records that a table has refused, and rows that a sink has failed to write, are kept as *dead letters*. A statement
+// that acts on dead letters lets the user choose them with a WHERE condition. This file compiles that choice into a
+// query over the relation `<name>.dead`, which lists the dead letters of a table or a sink.
 
 extension StatementBinder {
     /// Returns a query for the partition, the offset, the reason and the `record` expression of a table's open dead

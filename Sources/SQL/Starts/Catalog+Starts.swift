@@ -1,8 +1,13 @@
 package import Dataflow
 
-// Compiles a view that changes *from now on*: the earlier records keep the results of the old query, and only later
-// records get the new one. Each such change is a *start*. This file merges the view's versions into one plan, lets that
-// plan take over the old state, and tells the user whether such a change is possible.
+// Replacing a materialized view normally computes all its rows again, which loses history if old records were deleted.
+// A user can instead change the view *from now on*: earlier records keep the results of the old query, and only later
+// records get the new one. Each such change is stored with the view as a *start*: the former query, and the log offsets
+// at which the new query begins.
+//
+// This file compiles a view that has starts. It merges the view's versions into one plan (see `PlanMerge`), and lets
+// that plan take over the former version's state. For a release (a deployed change of the pipeline) that would lose
+// history, it also tells the user whether a change from now on is possible instead.
 
 /// Whether a view that would lose history can change from now on instead.
 package enum StartOffer: Sendable {
@@ -54,7 +59,7 @@ extension Catalog {
             }
             return new
         }
-        // The views that read a view with a new start have the same input up to that start.
+        // A view that reads a view with a new start gets the same input as before, up to that start.
         let inherited: Bool = state.nodes(upTo: Set(plain.graph.nodes.flatMap(\.inputs))).contains {
             self[$0.owner]?.sequence == 0 && self[$0.owner]?.inheritance?.limits != nil
         }
@@ -136,7 +141,8 @@ extension Catalog {
         }
     }
 
-    /// The part of the point that concerns a view. Without a point, no record counts as later.
+    /// Returns, for each table that the view reads, the offsets at which later records begin. Without a point, no
+    /// record counts as later.
     private func offsets(under view: Relation, _ point: StartPoint?) -> [StartOffsets] {
         Set(tables(under: view).map(\.topic)).sorted().map { topic in
             point?.offsets.first { $0.topic == topic } ?? StartOffsets(topic: topic, offsets: [.max])
@@ -212,8 +218,9 @@ extension Catalog {
         } catch { return .impossible(error.message) }
     }
 
-    /// What `from-now` would do for a member of a release that loses history. If it loses that through views below it, the offer is
-    /// theirs. nil unless both its versions are materialized views of the catalog.
+    /// Tells whether a view that loses history in a release could change from now on instead. If it loses the history
+    /// through views that it reads, the offer is to change those views. Returns nil unless both versions of the view
+    /// are materialized views of the catalog.
     package func startOffer(for release: Release, member name: String) -> StartOffer? {
         func versions(_ member: Release.Member) -> (old: Relation, new: Relation)? {
             guard let old: Relation = member.old?.id.flatMap({ self[$0] }),

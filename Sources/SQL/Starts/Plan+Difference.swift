@@ -1,7 +1,9 @@
 internal import Dataflow
 
-/// Explains to a user why a view cannot change from now on. Such a change merges the old and the new query into one
-/// plan, and this extension names the operator that prevents the merge.
+/// A user can change a materialized view *from now on*, so that earlier records keep the old query's results and only
+/// later records get the new query. For that, ``PlanMerge`` must merge both queries into one plan, which fails if, say,
+/// the keys of a join differ. This extension writes the reason for the user's error message: it compares the two plans,
+/// and describes the operator that prevents the merge.
 extension Plan {
     /// The lowest operator with state in which this version differs from the former one. The text completes "…, because".
     /// nil if the two differ only in what a merge can choose for each row.

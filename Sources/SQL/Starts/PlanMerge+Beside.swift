@@ -1,8 +1,9 @@
 internal import Dataflow
 
-/// The fallback of ``PlanMerge``, which combines a view's old and new queries for a change that applies only from now
-/// on. If the operators of the versions cannot be merged, their rows are put side by side, and each version reads only
-/// its own records.
+/// A user can change a materialized view *from now on*: earlier records keep the old query's results, and later records
+/// get the new query. ``PlanMerge`` normally combines the queries (the *versions*) operator by operator. This file is
+/// its fallback for versions with different operators, as when the new query adds a look-up join. Each version then
+/// keeps its own operators and reads only the records of its own period, and a union puts the results side by side.
 extension PlanMerge {
     /// Consecutive versions that can be merged, and their rows.
     struct Run {

@@ -1,8 +1,11 @@
 internal import Dataflow
 
-/// Merges the aggregates of a view's old and new queries, for a change that applies only from now on (see
-/// ``PlanMerge``). If the versions group by the same keys, the groups keep what the earlier records have added, and
-/// later records add to them by the new formulas.
+/// A user can change a materialized view *from now on*: earlier records keep the old query's results, and later records
+/// get the new query. ``PlanMerge`` combines the queries (the *versions*) into one plan, and this file does so for
+/// their aggregates.
+///
+/// If the versions group by the same keys, one aggregate serves them all. When `sum(price)` becomes `sum(price * 2)`,
+/// for example, each group keeps the total of its earlier records, and later records add to it by the new formula.
 extension PlanMerge {
     /// A call with expressions in the place of its columns.
     struct Call: Equatable {

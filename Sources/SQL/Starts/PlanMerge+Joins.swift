@@ -1,10 +1,13 @@
 internal import Dataflow
 
-/// Merges the joins of a view's old and new queries, for a change that applies only from now on (see ``PlanMerge``). A
-/// joined row comes from two rows, so this file must decide which version's logic applies to it.
+/// A user can change a materialized view *from now on*: earlier records keep the old query's results, and later records
+/// get the new query. ``PlanMerge`` combines the queries (the *versions*) into one plan, and this file does so for
+/// their joins. A joined row may come from one earlier and one later record, so the file must decide which version
+/// applies to it.
 ///
 /// Most joins look up something for each event, such as an order's customer. The event's version then decides all
-/// logic, also that of the side which is looked up. Otherwise a pair belongs to the newer version of its two rows.
+/// logic, also that of the side which is looked up. In other joins, a joined row belongs to the newer version of its
+/// two rows.
 extension PlanMerge {
     /// One input of a merged join.
     private struct Side {

@@ -1,10 +1,11 @@
 internal import Dataflow
 
-/// Gives a view's old and new queries the same join, although the planner has given them different ones. ``PlanMerge``
-/// needs that to merge them for a change that applies only from now on.
+/// A user can change a materialized view *from now on*, so that only later records get the new query. ``PlanMerge``
+/// then combines the old and the new query into one plan, which needs the same join in both. But adding a `WHERE` on
+/// the optional side of a LEFT JOIN makes the optimiser turn it into an inner join, and perhaps swap its sides.
 ///
-/// A `WHERE` over the optional side makes an outer join an inner one, whose sides the planner may then swap. That inner
-/// join is the outer join without its rows that lack a partner, so the versions can share the outer join.
+/// This file undoes that difference. It rewrites the inner join as the outer join followed by a filter that drops the
+/// rows without a partner, so that both queries can share the outer join.
 extension PlanMerge {
     /// The same plans, each with the widest join that any of them has at its top. nil if they have other operators there.
     func withOneJoin(_ stages: [Stage]) throws(Failure) -> [Plan]? {

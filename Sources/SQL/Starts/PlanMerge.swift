@@ -1,17 +1,21 @@
 internal import Dataflow
 
-/// Merges the plans of consecutive versions of a view into one plan, in which each row follows the logic of its own
-/// version. This lets a user change a view *from now on*, without computing its history again. The log position at
-/// which a version begins is called its *start*.
+/// Lets a user change a materialized view *from now on*: earlier records keep the results of the old query, and later
+/// records get the new one, as when a tax rate in a formula changes. The history need not be computed again. The log
+/// position at which a query (a *version* of the view) begins to apply is called its *start*.
+///
+/// This type merges the plans of consecutive versions into one plan. Operators with state, such as joins and
+/// aggregates, exist once for all versions. Where the versions' expressions differ, the plan chooses for each row, much
+/// like `CASE WHEN the record is later THEN new ELSE old END`.
 ///
 /// A record belongs to the version that was the newest when it was appended. A row that is made of several records
-/// belongs to the newest of their versions. So a row that no later record has touched stays as it was. Operators with
-/// state exist once for all versions. See `docs/decisions/0127-from-now-on.md`.
+/// belongs to the newest of their versions. So a row that no later record has touched stays as it was. See
+/// `docs/decisions/0127-from-now-on.md`.
 struct PlanMerge {
-    /// The merged rows of one place of the plans.
+    /// The result of merging the corresponding sub-plans of all versions.
     struct Rows {
         var plan: Plan
-        /// For each version, its columns at this place, over the columns of ``plan``.
+        /// For each version, the columns of its sub-plan, as expressions over the columns of ``plan``.
         var columns: [[Expression]]
         /// For each version, whether a row belongs to it or to a later one. The first is always true.
         var since: [Expression]
