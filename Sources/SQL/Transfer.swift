@@ -1,6 +1,8 @@
-/// The part of a cursor statement or of COPY that tells the client's connection how to transfer rows. The
-/// ``ParsedStatement`` that has this value is the query whose rows are meant, or ``SessionCommand/transfer`` if there
-/// is no query.
+/// Cursor statements (DECLARE, FETCH, MOVE, CLOSE) and COPY say how rows travel between the client and the node, so the
+/// code of the client's connection carries them out. This enum is the parsed form of that part of such a statement.
+///
+/// It is attached to a ``ParsedStatement``. For `DECLARE c CURSOR FOR SELECT …`, that statement is the SELECT. If there
+/// is no query, as with FETCH, it is the placeholder ``SessionCommand/transfer``.
 package enum Transfer: Sendable {
     case declare(String, CursorOptions)
     /// With `isMove`, only the number of rows is sent.

@@ -4,12 +4,15 @@ package import Dataflow
 package import Log
 internal import Reading
 
-/// Predicts which of the records being appended the tables will refuse, so that the sender can be told at once. It
-/// decodes the records exactly as the sources of their topic will. A record counts as refused if no table of the topic
-/// accepts it.
+/// A client's records are appended to a *topic*, a part of the log, and the tables of that topic decode them only
+/// later. A record that a table refuses then becomes a dead letter, long after the client has got its answer.
+///
+/// This type predicts which records of an append the tables will refuse, so that the sender can be told at once. It
+/// decodes the records exactly as the tables will. A record counts as refused if no table of the topic accepts it. The
+/// end of the file has the advice and the errors that the sender gets.
 ///
 /// Decoding cannot tell whether a record is late, because that depends on the records before it in its partition.
-/// Lateness is added afterwards, from a ``LateForecast`` or once the record has been judged.
+/// Lateness is added afterwards, from a ``LateForecast`` or once the table has really read the record.
 package struct AppendValidation: Sendable {
     package struct Problem: Sendable {
         /// The record's number in the request, from 0.

@@ -5,9 +5,13 @@ package import Log
 internal import SQL
 internal import Synchronization
 
-// Lets a query wait until it can see certain writes: those that the setting `wait_for` names by a push's token or by a
-// position in a source's database, or all that the sources have (`wait_for_sources`). Views are updated asynchronously,
-// so without this a client might not read what it has just written elsewhere.
+// Lets a client read its own writes. Views are updated asynchronously, so a client that has just sent records over
+// HTTP, or has committed in a database that a source copies, might not see the effect in its next query.
+//
+// With the setting `wait_for`, the client names the writes, by the token that the HTTP push has returned or by a
+// position such as a PostgreSQL LSN. With `wait_for_sources`, it asks for everything that the sources' systems have at
+// that moment. This file defines these settings, makes a query wait for an epoch (one numbered step of the pipeline)
+// that contains the writes, and explains why a wait has failed.
 
 /// The value of the setting `wait_for`: the writes that a session's queries must see.
 package final class AwaitedWrites: Sendable {

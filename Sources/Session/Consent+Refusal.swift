@@ -1,7 +1,9 @@
 package import SQL
 
-// Refuses a change whose harmful effects, such as lost rows, the user has not accepted. Each effect has an id, and the
-// user consents by naming that id in `SET accept`, which this file also parses.
+// Some changes of definitions do harm, such as losing a table's rows, and Dataprism makes them only with the user's
+// *consent*. Each harmful effect has an id, such as `rows:orders`, and the user consents by naming that id in `SET
+// accept`. This file refuses a change whose effects were not all accepted, with a hint that names the missing ids, and
+// parses that setting.
 
 extension Consent {
     /// How the refusal of blocked effects begins.

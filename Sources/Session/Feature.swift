@@ -4,10 +4,12 @@ package import SQL
 
 /// A set of statements and background jobs that a module adds to a node.
 ///
-/// `Session` runs SQL without depending on the modules for releases, corrections, roles and so on. Each of those
-/// modules provides a `Feature`, and the node collects them in ``Features``. A session offers the features' statements
-/// to the parser, and tells each feature before it changes the catalog. The driver runs the features' jobs. Where a
-/// session needs a particular feature, it finds it by a narrower protocol such as ``DraftFeature``.
+/// `Session` runs SQL without depending on the modules for releases (deployed changes of the pipeline's SQL),
+/// corrections, roles and so on. Each of those modules provides a `Feature`, and the node collects them in
+/// ``Features``. A session offers the features' statements to the parser, and tells each feature before it changes the
+/// catalog. One node of the cluster, the driver, runs the features' jobs. Where a session needs a particular feature,
+/// it finds it by a narrower protocol such as ``DraftFeature``. The protocols at the end of the file mark statements
+/// that a session treats specially.
 ///
 /// docs/internals.md says how to write a feature.
 package protocol Feature: Sendable {
@@ -36,7 +38,8 @@ extension Feature {
     package func willChange(_ operations: [CatalogOperation], _ catalog: Catalog, _ sessions: Sessions) async {}
 }
 
-/// Carries out the statements that need new versions of relations.
+/// Carries out the statements that need new versions of relations, such as CREATE OR REPLACE. Such a statement compiles
+/// to a *draft*, which describes the release that builds the new versions and switches to them.
 package protocol DraftFeature: Feature {
     /// Returns the operations that carry out the draft within a transaction's change, or nil if it changes nothing.
     func operations(of draft: ReleaseDraft, _ catalog: Catalog, _ backend: SessionBackend) async throws(SessionError)
@@ -83,7 +86,8 @@ package protocol DraftFeature: Feature {
     func awaitEnd(of running: JobRecord, _ backend: SessionBackend) async throws(SessionError)
 }
 
-/// Commits updates and deletions in tables without a key.
+/// Commits updates and deletions in tables without a key. They are stored as *amendments*, which cancel records of the
+/// log.
 package protocol AmendingFeature: Feature {
     /// Runs all checks that can refuse the amendments, and then appends their new rows. No reader sees those rows yet.
     func prepare(_ all: [PendingAmendment], acceptsLoss: Bool, _ context: Action.Context) async throws(SessionError)

@@ -5,6 +5,9 @@ internal import Synchronization
 
 // Keeps track of the sessions that have a PostgreSQL connection. `pg_stat_activity` lists them from here, and other
 // code uses their entries to cancel a statement, close a connection, or send a notice.
+//
+// The extension of `SQLSession` at the end has what a connection asks of its session between statements, such as how
+// long the client may stay idle and whether the session accepts more work.
 
 /// What other sessions can see of a session that has a connection, and how they can ask it to cancel or close.
 package final class OpenSession: Sendable {

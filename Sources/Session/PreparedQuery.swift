@@ -4,6 +4,8 @@ package import Log
 internal import SQL
 
 /// A query with all its arguments, planned for one client. It needs no session, so it can be kept and run again.
+/// Subscriptions need that: they run the same query each time that its inputs change. Each run also returns *probes*,
+/// which describe the rows that it has read, so that the caller can tell which later changes require another run.
 ///
 /// The query has the rights, policies and definitions of the moment at which it was made. Call ``isCurrent(among:)``
 /// before each run, and prepare the query again if the answer is false.

@@ -37,7 +37,7 @@ package final class QueryScheduler: Sendable {
         var running: [Int: RunningQuery] = [:]
         /// For each query that has a thread, by id, the time at which it got the thread.
         var threads: [Int: ContinuousClock.Instant] = [:]
-        /// The queries that wait for a place. The first is woken when one may be free.
+        /// The queries that wait for a slot among the short queries. The first is woken when a slot may be free.
         var waiting: [RunningQuery] = []
         var next = 1
         var long = 0

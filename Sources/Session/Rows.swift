@@ -1,8 +1,12 @@
 package import Dataflow
 internal import Synchronization
 
-/// The rows of a result, in order and in batches. A caller that takes a batch also takes over its memory, so a result
-/// holds less of the node's memory the more of it has been sent.
+/// The rows of a statement's result, which a protocol takes batch by batch to send them to the client. The rows may all
+/// be in memory, may be produced on demand (a *stream*, as from a file on disk), or may be the endless changes of a
+/// subscription.
+///
+/// A caller that takes a batch also takes over its memory, so a result holds less of the node's memory the more of it
+/// has been sent.
 package final class Rows: Sendable {
     package let columns: [ColumnSchema]
     /// The number of rows that were available when the result was made. A stream has more.

@@ -3,8 +3,10 @@ package import Dataflow
 internal import Log
 package import SQL
 
-// The session's part in altering a table that has rows. It checks that the rows fit the new definition and any new
-// constraints, and lets a transaction read the rows of a table that it has just altered.
+// The session's part in altering a table that already has rows. Before the table's new version is deployed, the session
+// runs the queries that check whether the rows fit the new definition. For new constraints, it keeps writers out of the
+// tables during that check. The file also lets a transaction that has just altered a table look up its rows by key, by
+// converting them from the old version.
 
 extension SQLSession {
     /// Refuses a change of a table that its rows do not fit.
@@ -78,7 +80,8 @@ extension SQLSession {
             try await takeLock(ofRulesOf: table, in: open)
         }
         try await requireValid(added)
-        // Pushes have gone on during the first check, which may take long.
+        // Records sent over HTTP (pushes) were still accepted during the first check, which may take long. So they are
+        // paused now, and the check is repeated.
         let tables: [TableSchema] = locked.compactMap(\.schema).filter(isPushed)
         let ends: [String: Frontier] = try await holdInput(of: tables, in: open, onEveryNode: true)
         guard !ends.isEmpty else { return }

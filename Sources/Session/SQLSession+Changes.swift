@@ -102,7 +102,8 @@ extension SQLSession {
             results.append(StatementResult(deployment.relation.creation, notice: catalog.notice(of: deployment)))
         }
         add(first)
-        // Binding an ALTER checks the rows of its table, which must exist for that.
+        // Binding an ALTER checks the rows of its table, so the table must exist by then. An ALTER therefore ends the
+        // group of statements that are created together.
         others: for statement in others.prefix(while: { $0.command == nil && !$0.isWrite && $0.words(1) != ["alter"] })
         {
             switch try await bind(statement, catalog) {

@@ -3,9 +3,12 @@ internal import Dataflow
 internal import Log
 internal import SQL
 
-// Connects sessions with releases. A statement that needs new versions of relations, such as `CREATE OR REPLACE`,
-// compiles to a draft, which is run as a release: the new versions are built beside the old ones, and then take their
-// names.
+// A statement such as `CREATE OR REPLACE MATERIALIZED VIEW` cannot change a running view in place. It needs a
+// *release*: new versions of the relations are built beside the old ones, and then take their names. The compiler turns
+// such a statement into a *draft*, which describes that release.
+//
+// This file hands the draft to the feature that runs releases, either at once or as a part of the open transaction. It
+// also keeps a REPEATABLE READ or SERIALIZABLE transaction on the old versions when a release replaces them meanwhile.
 
 extension SQLSession {
     /// Returns the catalog for a query. A transaction that pins an epoch also stays with the versions that served at

@@ -2,9 +2,12 @@ internal import Coordination
 internal import Dataflow
 internal import SQL
 
-// Decides what a query does when it reads a materialized view in which rows have failed, and are therefore missing.
-// A query cannot hold back single results as a view does, because a view keeps only the text of its failed rows. So a
-// query fails as a whole if it would take such a row for absent, as it does if one of its own expressions fails.
+// When an expression of a materialized view fails on a row, as by a division by zero, the view goes on without that
+// row. A query over the view could then be wrong: NOT EXISTS, for example, would take the row for absent. This file
+// decides whether such a query fails, or only gets a notice that rows are missing.
+//
+// A view would hold back just the affected results. A query cannot, because only the text of the failed rows is kept.
+// So the query fails as a whole, as it does if one of its own expressions fails.
 
 extension SQLSession {
     /// What a query's rows are used for.

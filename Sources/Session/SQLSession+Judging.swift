@@ -3,9 +3,10 @@ package import Dataflow
 internal import Log
 internal import SQL
 
-// Tells the sender of a push which of its records were refused as late. Lateness depends on the earlier records of a
-// partition, so it is known for sure only after the table has read the records. This looks them up among the table's
-// dead letters.
+// Tells a client that has sent records over HTTP (a push) which of them were refused as *late*, because their event
+// time lies too far behind that of earlier records. Lateness depends on the earlier records of a partition, so it is
+// known for sure only after the table has read, or *judged*, the new records. This file waits for that, and then looks
+// the records up among the table's dead letters, where refused records are kept.
 
 extension SQLSession {
     /// Waits until the records of an append are judged, and adds the late ones to the verdict.

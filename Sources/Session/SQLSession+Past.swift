@@ -4,9 +4,12 @@ package import Dataflow
 internal import Log
 internal import SQL
 
-// Lets a session read an earlier epoch than the newest: the one that the setting `as_of` names, or the one that a
-// transaction has pinned with its first query. Old epochs may hold rows that the client's present rights do not cover,
-// so the checks for that are here too.
+// Lets a session read data as it was at an earlier *epoch*, which is one numbered step of the pipeline. The user asks
+// for that with the setting `as_of`, or with a REPEATABLE READ or SERIALIZABLE transaction, which *pins* the epoch of
+// its first query for all later ones.
+//
+// This file chooses the epoch, and raises a serialization error if a relation was replaced or written since the pin. It
+// also makes sure that a client which has only just got a right cannot use an old epoch to read rows from before that.
 
 extension SQLSession {
     /// Whether queries see the newest epoch.
@@ -60,8 +63,7 @@ extension SQLSession {
 
     static let rightsAreNewer: String = "your rights on a relation have changed"
 
-    /// Returns a catalog that refuses the relations whose former rows the session would read, although its client may
-    /// not.
+    /// Returns a catalog that refuses each relation whose rows at the session's earlier epoch the client may not read.
     func hidingFormerRows(in limited: Catalog) -> Catalog {
         guard let refusal = limited.refusal, let lack = lackForFormerRows(in: limited) else { return limited }
         var catalog: Catalog = limited

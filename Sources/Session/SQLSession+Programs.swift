@@ -5,11 +5,14 @@ internal import Log
 internal import SQL
 internal import Synchronization
 
-// The fast path for prepared queries. A simple query runs as a `QueryProgram`, which looks its rows up directly, and as
-// a rule runs from beginning to end on the connection's thread.
-// Anything unusual falls back to the ordinary path, which is `SQLSession.query`: an error, a wait, a warning or many
-// rows. So only the ordinary path has rules for these cases, and a program's answer is always one that it would have
-// given.
+// The fast path for prepared queries. For a small query, such as a look-up by key, setting up operators and a thread
+// would cost more than the work itself. Such a query instead runs as a `QueryProgram`, which looks its rows up
+// directly, and as a rule runs from beginning to end on the connection's thread. A *ticket* from the node says which
+// epoch the program reads and where the rows are.
+//
+// Anything unusual, such as an error, a wait, a warning or many rows, falls back to the *ordinary path*, which is
+// `SQLSession.query`. So only the ordinary path has rules for these cases, and a program's answer is always one that
+// the ordinary path would have given.
 
 extension SQLSession {
     /// The most bytes of rows that are sent without asking whether the client reads them.

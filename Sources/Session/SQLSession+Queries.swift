@@ -4,9 +4,10 @@ package import Dataflow
 internal import Log
 package import SQL
 
-// The ordinary path of a query: it binds the query, reads the rows of its relations at one epoch, and has
-// `QueryScheduler` compute the answer from them. SQLSession+Programs.swift has the fast path for simple prepared
-// queries.
+// The ordinary path of a query: it binds the query, reads the rows of its relations at one epoch (one numbered step of
+// the pipeline, so that they are consistent), and has `QueryScheduler` compute the answer from them. On the way, it
+// applies the limits of the client's roles, and adds the uncommitted rows of the open transaction.
+// SQLSession+Programs.swift has the fast path for simple prepared queries.
 
 extension SQLSession {
     /// Binds and runs a query. The query is bound again if one of its relations goes between binding and reading,

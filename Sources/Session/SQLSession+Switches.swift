@@ -2,9 +2,13 @@ internal import Coordination
 internal import Dataflow
 internal import SQL
 
-// Hides a race with releases from the client. When a release switches a table to a narrower version, the former version
-// gives its rows away, and has none until it is built again. A statement that was bound to it just before the switch is
-// bound again, and a statement that must read this very version waits for it.
+// Hides a race from the client. A deployed change of the pipeline's SQL, a *release*, can replace a table by a new
+// version, and the moment at which the new version takes the table's name is the *switch*. If the new version is
+// narrower, it takes over the old version's rows, and the old version has none until it is built again. A statement
+// that was bound to the old version just before the switch then fails with "not ready".
+//
+// This file recognises that error, and tells the callers to bind and run the statement again until the session's time
+// for waiting is over. A statement that names the old version explicitly thus waits for it to be rebuilt.
 
 extension SQLSession {
     private static let switchDetail: String =

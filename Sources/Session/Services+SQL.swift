@@ -4,8 +4,10 @@ package import Dataflow
 internal import Log
 package import SQL
 
-// Small conveniences that sessions and features add to the node's service protocols, such as getting the catalog in the
-// form that the SQL compiler needs.
+// Sessions and features reach the node through service protocols, such as `CatalogService`. This file adds conveniences
+// to these protocols: getting the catalog in the form that the SQL compiler needs, changing it, waiting until a table
+// has read all its records before they are corrected, finding the arguments with which views call a recorded function
+// (an external call whose answers are kept in the log), and getting the node's measurements.
 
 extension CatalogService {
     /// The relations that statements can name, and the version to expect when changing them.

@@ -3,8 +3,12 @@ package import Dataflow
 package import Log
 package import SQL
 
-/// Reads and changes the node's catalog for one client. Sessions and features both change definitions through it, so
-/// that each change is checked, audited and recorded in the history in the same way.
+/// A session's access to its node, on behalf of one client. Through it, the session reads and changes the catalog,
+/// reads the rows of relations, runs statements that act on the node, and gets the operator statistics for EXPLAIN
+/// ANALYZE.
+///
+/// Sessions and features both change definitions through it, so that each change is checked, audited and recorded in
+/// the history in the same way.
 package struct SessionBackend: Sendable {
     let runtime: NodeRuntime
     package let sessions: Sessions

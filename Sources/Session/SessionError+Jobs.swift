@@ -1,8 +1,10 @@
 internal import Coordination
 package import Dataflow
 
-// The errors with which a release, an amendment or a replay is refused: because it is not possible now, because another
-// job is changing the same relations, or because another change came first.
+// Some changes run as long *jobs*: deploying changed SQL (a release), correcting a table's records (an amendment), or
+// computing a view again from the log (a replay). These are the errors with which a request for such a job is refused:
+// because it is not possible now, because another job is changing the same relations, or because another change came
+// first.
 
 extension SessionError {
     package static func refusal(_ message: String, hint: String? = nil) -> SessionError {

@@ -3,9 +3,11 @@ package import Dataflow
 package import Log
 internal import SQL
 
-/// Settings that apply to the session's next statements.
+/// The settings of one SQL session, which apply to its next statements: time limits, the search path, the time zone,
+/// and which writes its queries must see. A client changes most of them with SET, for which ``Setting`` maps names to
+/// these fields. Other code fills them in directly when it opens a session.
 package struct SessionSettings: Sendable {
-    /// Answers must cover this frontier, besides what the session itself has written and seen.
+    /// Answers must include the log up to these offsets, besides what the session itself has written and seen.
     package var after = Frontier()
     /// The positions and tokens of the setting `wait_for`. nil if there are none.
     package var waitFor: AwaitedWrites?

@@ -3,8 +3,11 @@ internal import Coordination
 package import Dataflow
 internal import Synchronization
 
-// Runs the background jobs that features declare, such as releases and alerts, on the node that is the driver. The rest
-// of the file helps jobs to tell a stopping node from a cancelling client, and to store their errors.
+// Runs the background jobs that the node's features declare, such as deploying changed SQL (a release) or evaluating
+// alerts. A job must run only once in a cluster, so only the *driver*, the node that commits the pipeline's steps, runs
+// any.
+//
+// The rest of the file helps jobs to tell a stopping node from a cancelling client, and to store their errors.
 
 /// Tells long-running work whether it was cancelled by its client or because the node is stopping. A node that stops
 /// ends its jobs first, and then cancels its clients' statements.

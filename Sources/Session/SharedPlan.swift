@@ -3,10 +3,13 @@ internal import Dataflow
 internal import SQL
 internal import Synchronization
 
-/// The plan of a prepared query, shared by all sessions whose rights give the binder the same answers.
+/// Many connections prepare the same query, and planning it for each would be wasteful. This is one such plan in the
+/// node's cache, ``SharedPlans``. Because rights and row policies shape a plan, it records what the binder has asked
+/// about the client's rights, and serves only sessions whose rights give the same answers.
 ///
-/// The plan contains no value that belongs to a user or a session. Such values are its ``sessionArguments``, which are
-/// passed after the query's own parameters.
+/// The plan contains no value that belongs to a user or a session, such as `current_user`. Such values are its
+/// ``sessionArguments``, which are passed after the query's own parameters. A simple query also gets a `program`, which
+/// looks its rows up directly. The *ordinary path* is the general way to run a query, without a program.
 final class SharedPlan: Sendable {
     let statement: ParsedStatement
     let parameters: [ColumnSchema]

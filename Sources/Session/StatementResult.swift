@@ -31,7 +31,7 @@ package struct StatementResult: Sendable {
     var returned: Rows?
     /// The epoch of the rows. nil if nothing was read.
     package var epoch: Epoch?
-    /// A frontier that covers everything that was read or written.
+    /// The log offsets that cover everything that was read or written.
     package var frontier: Frontier?
     /// After a commit, one point of the log that covers all records of the transaction.
     package var point: Frontier?

@@ -1,8 +1,11 @@
 internal import Dataflow
 
-/// A chain of filters and projections, flattened into one list of conditions and one list of values over the operation
-/// below the chain, the `core`. ``PlanMerge`` compares the versions of a view in this normal form, so that it does not
-/// matter how their filters and projections were nested.
+/// A user can change a view so that the new query applies only to later records. ``PlanMerge`` must then compare the
+/// old query's plan with the new one, and two plans can do the same although they nest their filters and projections
+/// differently. A `Stage` is the normal form that hides this difference: a chain of filters and projections, flattened
+/// into one list of conditions and one list of values over the operation below the chain, the `core`.
+///
+/// The file also has the expression helpers that this comparison uses, and the error that refuses such a change.
 struct Stage: Equatable {
     private(set) var core: Plan
     /// The conditions, in the order in which they are checked.
@@ -60,7 +63,7 @@ extension Expression {
     /// The columns that the expression reads, in the order in which they appear.
     var columnsInOrder: [Int] { inputs.compactMap(\.columnIndex) }
 
-    /// The same number in a type that holds all values of its own. nil if `type` does not.
+    /// Casts the number to a wider numeric type. Returns nil if `type` cannot hold all values of the present type.
     func widened(to type: DataType) -> Expression? {
         let order: [DataType] = [.smallint, .integer, .bigint, .numeric]
         guard type != self.type else { return self }
@@ -85,6 +88,7 @@ extension Expression {
 }
 
 extension Failure {
-    /// Why a view cannot change from now on. The reason completes "…, because".
+    /// The error for a view whose new query cannot be applied to later records only. The reason completes the sentence
+    /// "…, because".
     static func noStart(_ reason: String) -> Failure { Failure(.featureNotSupported, reason) }
 }

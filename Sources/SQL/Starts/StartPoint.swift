@@ -1,7 +1,11 @@
 package import Dataflow
 
-// The inputs for compiling a view that changes *from now on*: earlier records keep the old query's results, and only
+// When a user deploys a change of the pipeline's SQL (a *release*), a changed view need not be computed again from the
+// whole log. The user can choose to change it *from now on*: earlier records keep the old query's results, and only
 // later records get the new query. The position in the log that separates them is called a *start*.
+//
+// This file has what the compiler is told about such a view: where the start lies (`StartPoint`), what the user has
+// chosen (`StartTerms`), and the plan that combines the old and the new queries (`StartOrder`).
 
 /// The position in the log from which the new views of a release apply, if the user has chosen `from-now`. Earlier
 /// records keep the logic of the previous versions.
@@ -24,7 +28,8 @@ package struct StartPoint: Sendable {
 package struct StartTerms: Sendable {
     /// The starts that the view already has.
     package var kept: [ViewStart]
-    /// Whether the view only follows what it reads, or is computed again.
+    /// Whether the view's own definition stays the same, so that it gets a new version only because its inputs do, or
+    /// because it is computed again.
     package var keepsDefinition: Bool = false
     /// Whether its user has accepted that it loses history.
     package var mayForget: Bool = false
@@ -40,7 +45,8 @@ package struct StartTerms: Sendable {
     package init(kept: [ViewStart]) { self.kept = kept }
 }
 
-/// The plan that a view with starts gets in the place of its statement's own.
+/// The plan that is compiled for a view with starts, instead of the plan of the view's statement. It covers all
+/// versions of the query.
 // SAFETY: a plan is a value, and nothing in it is a class.
 struct StartOrder: @unchecked Sendable {
     /// One plan for each run of versions that could be merged. The view has the rows of all these plans.
@@ -48,7 +54,7 @@ struct StartOrder: @unchecked Sendable {
     /// Whether joins must keep both their sides, as those of the former version do.
     var joinsPlainly: Bool
 
-    /// The view's rows, as its options show them.
+    /// Adds the operators that compute the view's rows, with the view's options applied.
     func rows(_ options: inout ViewOptions, _ lowering: Lowering) throws(Failure) -> Lowered {
         var lowered: [Lowered] = []
         var holds: Set<FailureHold?> = []

@@ -1,7 +1,12 @@
 internal import Dataflow
 
-/// The part of ``StateMatch`` that handles aggregates. For each aggregate of a view's new version, it finds the former
-/// aggregate with the same groups, so that the new one can go on from that state instead of reading the log again.
+/// When a user changes a view so that the new query applies only to later records, the new operators must continue from
+/// the state of the *former* (old) version instead of reading the log again. ``StateMatch`` finds that state, and this
+/// part of it handles aggregates.
+///
+/// For each aggregate of the new version, it finds the former aggregate with the same input and the same groups, pairs
+/// their calls, such as `sum(x)`, and notes the steps that convert the former state. If no former aggregate fits, the
+/// change is refused.
 extension StateMatch {
     /// An aggregate as the query has it, whether one operator computes it or two phases do.
     private struct Grouping {
@@ -111,7 +116,8 @@ extension StateMatch {
             }
     }
 
-    /// For each call, the former call with the same state, or nil if no row has counted for it.
+    /// For each call of the new aggregate, the index of the former call with the same state, or nil if no earlier row
+    /// counts for the call. The whole result is nil if some call needs state that the former aggregate lacks.
     private func sources(of own: Grouping, in former: Grouping) -> [Int?]? {
         var sources: [Int?] = []
         for index in own.spec.calls.indices {
@@ -143,7 +149,7 @@ extension StateMatch {
             ]
         }
         note(own.node, from: former.node, isSame: isSame, step(former.node, isFinal: true))
-        // The partial groups of rows that are only added begin anew.
+        // Over append-only input, the first phase of a two-phase aggregate begins empty and inherits nothing.
         if own.spec.apart != nil, let partial: GraphNode = own.partial, let earlier: GraphNode = former.partial {
             note(partial, from: earlier, isSame: isSame, step(earlier, isFinal: false))
         }

@@ -1,8 +1,13 @@
 internal import Dataflow
 
-/// The part of ``StateMatch`` that handles joins, rankings and all other operators but aggregates. For each such
-/// operator of a view's new version, it finds the former operator with the same rows, so that the new one can go on
-/// from that state instead of reading the log again.
+/// When a user changes a view so that the new query applies only to later records, the new operators must continue from
+/// the state of the *former* (old) version instead of reading the log again. ``StateMatch`` finds that state, and this
+/// part of it handles joins, rankings and all other operators but aggregates.
+///
+/// For each such operator of the new version, it looks for a former operator that does the same with the same input
+/// rows, perhaps in other column positions, and notes the steps that convert that operator's state. A join side that
+/// merely stores the rows of a table with a key can be refilled from that table instead. If neither way works, the
+/// change is refused.
 extension StateMatch {
     /// One input of an operator.
     private struct Port {
@@ -22,7 +27,8 @@ extension StateMatch {
         var conditions: Set<Expression>?
     }
 
-    /// The columns of the inputs, of the tables behind them and of the results are numbered apart by this distance.
+    /// To keep the columns of the two inputs, of the tables behind them and of the results distinct within one
+    /// expression, each of these groups is numbered from its own multiple of this distance.
     private static let spacing: Int = 100_000
 
     func rows(of node: GraphNode, _ inputs: [Flow]) throws(Failure) -> Flow {
@@ -160,7 +166,8 @@ extension StateMatch {
 }
 
 extension OperatorKind {
-    /// Whether the operator treats the columns that it does not read as mere cargo, so that its rows can get others.
+    /// Whether the operator passes on the columns that it does not read, so that its stored rows can be given other
+    /// such columns.
     fileprivate var takesOtherColumns: Bool { inputsPassedOn > 0 }
 
     /// How many inputs give the first columns of the output. The state of the operator is rows of its inputs.

@@ -1,11 +1,14 @@
 internal import Dataflow
 
-/// Finds where each operator of a view that changes from now on gets its state from the former version. A *start* is
-/// the log position from which the new query applies. The match proves that the new graph has the same rows as the
-/// former graph as long as no record lies after that position. It knows nothing of how the new graph was planned.
+/// A user can change a view *from now on*: the new query applies only to records after a log position, the *start*. The
+/// view is then not computed again from the log, so its new operators must get their state, such as join rows and
+/// running sums, from the operators of the *former* (old) version. This class finds out which former operator supplies
+/// each new one, and how the state must be converted. If some state cannot be supplied, it refuses the change.
 ///
-/// It follows both graphs from their tables, and describes the rows at each place by the former operators that they
-/// come from.
+/// It does so by proving that the new graph of operators has the same rows as the former graph as long as no record
+/// lies after the start. It follows both graphs from their tables, describes each operator's output by the former
+/// operators that the rows come from (a ``Flow``), and compares these descriptions. It knows nothing of how the new
+/// graph was planned. The entry point is `inheritance(of:from:upTo:_:)`.
 final class StateMatch {
     /// The rows of one former table or operator, after some filters, projections and exchanges.
     struct Branch: Equatable {
@@ -23,7 +26,7 @@ final class StateMatch {
         var placement: Placement = .asAtOrigin
     }
 
-    /// The rows at a place of a graph are those of all its branches.
+    /// Describes the output of one operator, which consists of the rows of all these branches.
     typealias Flow = [Branch]
 
     let catalog: Catalog
@@ -126,7 +129,7 @@ final class StateMatch {
         note(view, from: former, isSame: false, (failing.isEmpty ? [] : [.requireNoDeadLetters(views)]) + [step])
     }
 
-    /// The nearest nodes before a place that are no filters, projections or unions.
+    /// The nearest operators, from `id` upstream, that are not filters, projections or unions.
     private func feeders(of id: OperatorID) -> [OperatorID] {
         guard let node: GraphNode = nodes[id] else { return [] }
         return switch node.kind {
@@ -225,7 +228,8 @@ final class StateMatch {
         return branch
     }
 
-    /// The columns of a table that the former graph reads. Those that its new version has lost look as they do in earlier versions' logic.
+    /// The columns of a table that the former graph reads. A column that the table's new version has lost becomes the
+    /// same placeholder that stands for it in the stored plans of the view's earlier versions.
     private func formerColumns(of table: TableSchema) -> [Expression] {
         var values: [Expression] = table.sourceColumns.enumerated().map { .column($0, type: $1.type) }
         let successors: [Relation] = catalog.relations(among: Set(nodes.values.map(\.owner)))
@@ -254,7 +258,8 @@ final class StateMatch {
         }.sorted()
     }
 
-    /// The columns of new rows over those of former rows. nil unless both are the same rows on the same workers.
+    /// Expresses the columns of the new rows in terms of the columns of the former rows. Returns nil unless both flows
+    /// are the same rows on the same workers.
     ///
     /// - Parameter mayBeUnknown: whether the rows may have columns that the former rows do not tell, because they are not stored.
     func columns(of own: Flow, _ types: [DataType], from former: Flow, mayBeUnknown: Bool = false) -> [Expression]? {
@@ -314,7 +319,7 @@ final class StateMatch {
         return own.isMark ? own : ConstantFolding.fold(own)
     }
 
-    /// Calls that only describe a value.
+    /// Pseudo-functions that attach a known fact to a value while expressions are compared. They are never evaluated.
     enum Marker: String, CaseIterable {
         /// The result of a count, which is never NULL.
         case count = "mark count"

@@ -1,7 +1,9 @@
 internal import Dataflow
 
-/// Turns the per-version expressions of ``PlanMerge`` into real columns, because an operator above them, such as a
-/// join, needs one set of input columns for all versions of the view.
+/// A view whose query was changed for later records only has several *versions* of that query, and ``PlanMerge``
+/// combines them into one plan. In that plan, each version has its own expressions for its columns. But an operator
+/// such as a join needs one set of input columns for all versions. This type lays out these shared, *stored* columns,
+/// builds the projection that computes them, and remembers where each version finds its own columns.
 ///
 /// A column that two consecutive versions compute alike is stored once. So is a column whose formula has changed. A
 /// column is NULL in the rows of versions that did not have it yet. The last columns say to which version a row
@@ -18,7 +20,8 @@ struct StoredColumns {
 
     /// - Parameters:
     ///   - inputs: more than one for the parts of a union.
-    ///   - mayWiden: whether a number of this version is stored with the narrower number whose place it takes.
+    ///   - mayWiden: whether a numeric column of this version may share a stored column with the narrower one that it
+    ///     replaces.
     init(_ inputs: [PlanMerge.Rows], _ hints: PlanMerge.Hints, mayWiden: (Int) -> Bool = { _ in false }) throws(Failure)
     {
         let versions: Range<Int> = inputs[0].columns.indices
@@ -82,8 +85,8 @@ struct StoredColumns {
 }
 
 extension [Expression?] {
-    /// A column's value for each version, also for those that lack the column. It is NULL before the column was added. After
-    /// it was dropped, it goes on unless it could fail a row.
+    /// Fills in a column's value for the versions that lack the column. The value is NULL before the column was added.
+    /// After the column was dropped, its last formula is still computed, unless that formula could fail a row.
     var completed: [Expression] {
         guard let first: Expression = compactMap(\.self).first else { return [] }
         var last: Expression = first.null

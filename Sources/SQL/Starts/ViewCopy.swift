@@ -1,11 +1,13 @@
 internal import Dataflow
 
-/// A copy of a materialized view's plan, for use inside another view that reads it and has changed from now on. Such a
-/// reader applies its new query only to records after a certain log position, its *start*.
+/// A user can change a view so that its new query applies only to records after a certain log position, its *start*. If
+/// that view, the *reader*, selects from another materialized view, there is a problem: a row of a materialized view
+/// has no log offset, so the reader cannot tell whether its old or its new query applies to the row.
 ///
-/// A row of a materialized view has no offset, so it does not tell to which version of the reader it belongs. The
-/// reader therefore computes these rows a second time, with one *mark* for each of its starts. A mark is a column that
-/// says whether the row has a record from that start on. The copy begins with the state of the view that it copies.
+/// The reader therefore computes these rows a second time, from a copy of the other view's plan, with one *mark* for
+/// each of its starts. A mark is a boolean column that says whether a record from that start on has contributed to the
+/// row. The copy's operators begin with the state of the view that they copy. This file holds that copied plan, builds
+/// it where the reader needs the marks, and turns it into operators.
 struct ViewCopy: Hashable {
     /// The view has the rows of all these plans. Their last columns are the marks.
     var parts: [Plan]
@@ -75,7 +77,8 @@ extension PlanMerge {
         }
     }
 
-    /// Merging a plan with itself changes no row, and finds the version of each.
+    /// Builds the view's plan with marks. It merges the plan with itself as if the view had changed at each start. That
+    /// changes no row, but adds the columns that tell each row's version.
     private func copy(of view: Relation, as leaf: Plan.Leaf) throws(Failure) -> ViewCopy {
         let whole = PlanMerge(starts: starts, catalog: catalog, versions: 0..<starts.count + 1, findings: Findings())
         var parts: [Plan] = []
@@ -105,7 +108,8 @@ extension Lowering {
         let rows: Lowered = try view.style.apply { () throws(Failure) in
             try StartOrder(parts: copy.parts, joinsPlainly: false).rows(&options, self)
         }
-        // The steps above know no more than they would of the view itself, so they get the operators that they have had.
+        // The result claims only the keys and properties that the view itself has, so that the steps above it are
+        // compiled to the same operators as without the copy.
         return Lowered(
             id: rows.id, types: leaf.types, names: leaf.names, isNullable: leaf.isNullable,
             isAppendOnly: leaf.isAppendOnly && rows.isAppendOnly, eventTimes: rows.storedEventTimes,

@@ -1,8 +1,11 @@
 internal import Dataflow
 
-/// Converts between a ``Plan`` and the form in which the catalog stores it. A view that has changed from now on still
-/// applies its old query to earlier records, so the old plan is stored, and is later read back over the present
-/// versions of its tables and views.
+/// When a user changes a view so that the new query applies only to later records, the view must keep applying its old
+/// query to earlier records. So the catalog stores the old query's plan, as a `ViewStart.Logic`. This file converts a
+/// ``Plan`` into that stored form and back.
+///
+/// By the time the plan is read back, the tables and views that it reads may have changed too. The conversion therefore
+/// maps each stored input to its present version, and handles columns that were renamed, widened or dropped.
 extension ViewStart.Logic {
     init(_ plan: Plan, statement: String, columns: [String]) throws(Failure) {
         self.init(statement: statement, columns: columns, steps: [], inputs: [])
@@ -124,7 +127,8 @@ extension ViewStart.Input {
         func lineage(_ leaf: Plan.Leaf) -> Lineage? {
             catalog[leaf.id]?.schema?.lineage.flatMap { $0.predecessor == id ? $0 : nil }
         }
-        // Only a relation's serving version stays in the catalog for long, so the name decides for the others.
+        // The catalog soon forgets the versions of a relation that no longer serve queries, so an input whose id is
+        // unknown is found by its name.
         let names: [String?] = [catalog.beforeRelease?[id]?.name, name]
         guard
             let leaf: Plan.Leaf = candidates.first(where: { $0.id == id || lineage($0) != nil })

@@ -1,8 +1,12 @@
 internal import Dataflow
 
-/// Collects the versions of a view's query that still apply to some records, and merges them into the view's plan. A
-/// view has several such versions if it was changed *from now on*. Each of these changes is a *start*, which has ended
-/// one version. The last version is the present one.
+/// A user can change a view *from now on*: earlier records keep the results of the old query, and only later records
+/// get the new query. The log position of such a change is a *start*. After several such changes, the view has several
+/// versions of its query, each for its own stretch of the log. The last version is the present one.
+///
+/// This type collects these versions and has ``PlanMerge`` combine them into the plan that the view really runs. It
+/// matches the output columns of the versions by name, and writes the notes that tell the user what a new start cannot
+/// carry over. The ``Catalog`` extension at the end gives the plans of an existing view.
 struct ViewVersions {
     private(set) var starts: [ViewStart] = []
     private var plans: [Plan]
@@ -90,9 +94,10 @@ struct ViewVersions {
         return parts
     }
 
-    /// The view's columns in one version, over the rows of a run.
+    /// Returns the expressions for the view's columns in one version, over the rows of a run. A run is a series of
+    /// consecutive versions that share one merged plan.
     ///
-    /// - Parameter earlier: the same for the version before.
+    /// - Parameter earlier: this function's result for the version before.
     private func columns(
         of version: Int, in run: PlanMerge.Run, after earlier: [Expression], _ names: [[String]],
         _ report: inout StartReport
@@ -201,7 +206,7 @@ extension Catalog {
         return parts.count == 1 ? parts[0] : .unionAll(parts)
     }
 
-    /// The plans whose rows a view has, in the form that a merge takes.
+    /// Returns the view's plans as ``merged(isLastNew:)`` gives them. Their rows together are the rows of the view.
     func mergedPlans(of view: Relation) throws(Failure) -> [Plan] {
         var versions = try ViewVersions(of: view, joinedLike: view.id, self)
         for start in view.starts ?? [] { try versions.append(start) }

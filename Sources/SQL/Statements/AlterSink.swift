@@ -74,7 +74,7 @@ struct AlterSink: CustomStatement {
             hint: "What it writes has no column that says that a row is removed. Create another sink.")
     }
 
-    /// A `CREATE SINK` statement with another input.
+    /// Returns the text of a `CREATE SINK` statement with the name of its input replaced.
     private static func statement(_ statement: String, from input: String) -> String {
         guard let written = DefinitionSyntax(statement), case .sink(let sink) = written.body, sink.input.name != input,
             let range: Range<Int> = written.source.rangeOfName(at: sink.input.location)

@@ -1,7 +1,13 @@
 internal import Dataflow
 
-/// A working copy of a table's definition, to which ALTER TABLE applies its changes one by one. It starts from the
-/// columns and options of the table's present CREATE statement, and remembers where each column came from.
+/// Carries out an ALTER TABLE that changes columns, options or the primary key. A table's rows come from records in the
+/// log, which are not rewritten. So altering a table means writing a new CREATE TABLE statement and deploying it as a
+/// *release*: the table's next version is built beside the running one, and then replaces it.
+///
+/// This type is the working copy of that CREATE statement. ``ColumnAlteration`` and ``TableAlteration`` apply their
+/// steps to it one by one, and it remembers where each column came from. ``statement()`` then drafts the release, with
+/// the conversions of old values, the queries that check whether the existing rows fit, and the rewritten statements of
+/// dependent views. Options that affect no row, and temporary tables, are changed without a release.
 struct AlteredTable {
     @dynamicMemberLookup
     private struct Column {
@@ -151,7 +157,8 @@ struct AlteredTable {
     /// The options that the statement sets, and with nil those that it resets.
     private var optionValues: [String: String?] = [:]
 
-    /// Whether the source goes on at its option `start`.
+    /// Whether the statement sets the option `start` of a Kafka source, which makes the source continue from that
+    /// position.
     private var seeks: Bool = false
 
     private var copiesKafka: Bool {
@@ -297,7 +304,8 @@ struct AlteredTable {
         }
     }
 
-    /// The rows must fit new constraints, and those whose columns get other values.
+    /// Returns the queries that check the existing rows against new constraints, and against constraints whose columns
+    /// get other values.
     private func checks(ofConstraintsIn version: Relation) throws(Failure) -> [ReleaseDraft.Check] {
         var (version, changed, list): (Relation, Set<Int>, [String]) = (version, [], [])
         for (place, (column, new)) in zip(columns, version.columns).enumerated() {
@@ -331,8 +339,8 @@ struct AlteredTable {
         }
     }
 
-    /// The new definition, and the settings under which it is read. What the table has must keep its meaning, and what the
-    /// statement adds must have the meaning that it has in the session.
+    /// Returns the new CREATE statement, and the time zone and date style under which it is read. The table's existing
+    /// expressions must keep their meaning, and those that ALTER TABLE adds must mean what they mean in the session.
     private func createWithSettings() throws(Failure) -> (text: String, style: TextStyle) {
         let stored: TextStyle = table.definitionStyle(in: binder.catalog)
         let session: TextStyle = TextStyle.current ?? .standard
@@ -385,8 +393,9 @@ struct AlteredTable {
         }
     }
 
-    /// The new value of an old row. nil if that is the cast which the new version makes itself under `style`. Adds the
-    /// queries that find rows which do not fit.
+    /// Returns the expression that converts a column's value in an existing row. Returns nil if no conversion is needed
+    /// beyond the plain cast that the new version applies itself under `style`. Adds to `checks` the queries that find
+    /// rows which do not fit.
     private func convert(
         _ place: Int, to new: ColumnSchema, under style: TextStyle, checks: inout [ReleaseDraft.Check]
     ) throws(Failure) -> Expression? {
@@ -472,7 +481,7 @@ struct AlteredTable {
 }
 
 extension Failure {
-    /// The same error, for a text that nobody has typed.
+    /// The same error without a position, for errors in generated SQL that the user has never seen.
     var withoutLocation: Failure {
         var failure: Failure = self
         failure.location = nil

@@ -1,8 +1,9 @@
-/// Makes a new connection to a database on another machine check the server's certificate, unless its statement says
-/// otherwise.
+/// A user who connects to PostgreSQL or MySQL on another machine, and says nothing about TLS, should not end up
+/// trusting any server that answers. So a new connection, source or sink gets `sslmode = 'verify-full'`, which checks
+/// the server's certificate, unless its statement says otherwise.
 ///
-/// The definition stores that choice as its `sslmode`. So a definition of an earlier release, which lacks the option,
-/// keeps its meaning.
+/// The default is written into the stored options. So a definition that an older version of Dataprism has stored
+/// without the option keeps its behaviour.
 package enum CertificateDefault {
     package static let option: String = "sslmode"
 
@@ -18,7 +19,8 @@ package enum CertificateDefault {
         return options.merging([option: "verify-full"]) { $1 }
     }
 
-    /// With `ssl_ca_pem`, every release has checked the certificate.
+    /// Whether the options say nothing about certificates. With `ssl_ca_pem`, every version of Dataprism checks the
+    /// certificate.
     private static func isUnchecked(_ options: [String: String]) -> Bool {
         options[option] == nil && options["ssl_ca_pem"] == nil
     }

@@ -1,8 +1,9 @@
 internal import Dataflow
 
-/// Parses the forms of ALTER TABLE that change columns or options. ``AlteredTable`` applies the parsed steps to the
-/// table's CREATE statement. The result is released as the table's next version, unless only options change that touch
-/// no row.
+/// Parses the forms of ALTER TABLE that change columns or options, such as `ALTER TABLE t ADD COLUMN c text`, into a
+/// list of steps. Binding hands the steps to ``AlteredTable``, which applies them to the table's CREATE statement. The
+/// result is deployed as the table's next version, which is built beside the running one. Options that affect no row
+/// are changed in place instead.
 package struct ColumnAlteration: CustomStatement {
     package static let form: String =
         "ALTER TABLE [IF EXISTS] name {ADD | DROP | RENAME | ALTER} [COLUMN] … | {SET | RESET} (option, …)"

@@ -8,7 +8,7 @@ struct CommentOn: CustomStatement {
     private static let bytesMax: Int = 8 << 10
 
     private enum Subject: Sendable {
-        /// `kind` is nil if any will do.
+        /// `kind` is nil if the statement accepts any kind of relation.
         case relation(NameSyntax, kind: DefinitionKind?, RelationPart)
         case index(NameSyntax)
         case schema(String)
@@ -92,7 +92,8 @@ extension StatementParser {
 }
 
 extension StatementBinder {
-    /// A relation that the client may see. `kind` comes from ``StatementParser/relationKind()``; nil takes any.
+    /// Looks up a relation that the client may see, and checks its kind. `kind` comes from
+    /// ``StatementParser/relationKind()``, and nil accepts any kind.
     package func relation(_ name: NameSyntax, ofKind kind: DefinitionKind?) throws(Failure) -> Relation {
         let found: Relation = try relation(name)
         try catalog.check(.see, found.id, at: name.location)

@@ -194,9 +194,11 @@ extension Catalog {
         return connection
     }
 
-    /// The options of a table or sink, with the connector and the options of the connection that they name.
+    /// Returns the written options of a table or sink, plus the connector and the options of the connection that they
+    /// name.
     ///
-    /// A connection's options cannot be given again. Whoever may only use it could send its password elsewhere.
+    /// The statement must not override an option of the connection. Otherwise a user who may only use the connection
+    /// could change its host, and so send its password elsewhere.
     func connected(_ written: [OptionSyntax], _ connectors: [ConnectorDescription]) throws(Failure) -> [OptionSyntax] {
         guard let named: OptionSyntax = written.first(where: { $0.name == Connection.option }) else { return written }
         let connection: Connection = try connection(named.value, at: named.location)
@@ -226,7 +228,7 @@ extension Catalog {
 }
 
 extension Connection {
-    /// The statement that creates it, or gives it these options.
+    /// The SQL that creates this connection, or with `replacing` gives an existing connection these options.
     package func statement(replacing: Bool = false) -> String {
         let all: [String] = ([("connector", connector)] + options.sorted { $0.key < $1.key }.map { ($0.key, $0.value) })
             .map { "\($0) = \(SQLText.literal($1))" }

@@ -1,15 +1,19 @@
 package import Dataflow
 
-/// The statement CREATE ALERT. An alert is a query that runs at intervals, and fires for the rows that it returns. It
-/// is stored as a table with a key, which has one row for each thing that the alert is or was about. Any sink can
-/// therefore deliver alerts.
+/// The statement CREATE ALERT. An alert is a query that runs at intervals, and fires for each row that it returns, such
+/// as each sensor that is too hot. The alert is stored as a table with a key, which has one row, with a status, for
+/// each thing that it has fired for. Any sink can therefore deliver alerts.
+///
+/// The file also has CREATE OR REPLACE ALERT and DROP ALERT, and the lookups that find the relations which an alert's
+/// stored query reads after these were renamed or replaced by new versions.
 struct CreateAlert: CustomStatement {
     static let form: String = "CREATE ALERT name [WITH (for = '…', …)] AS query"
     private static let table: String = """
         CREATE TABLE t (id text PRIMARY KEY, status text NOT NULL, labels jsonb NOT NULL, annotations jsonb NOT NULL,
         starts_at timestamptz NOT NULL, ends_at timestamptz, expires_at timestamptz) WITH (partitions = 1)
         """
-    /// Columns with these names are never labels by themselves.
+    /// Text columns become the labels that identify what an alert fires for. Columns with these names become labels
+    /// only if the option `labels` lists them.
     private static let texts: Set<String> = ["summary", "description", "error", "message"]
     private static let columnsMax: Int = 40
 
@@ -160,7 +164,8 @@ extension Catalog {
         successor(of: id) ?? self[named: name] ?? entries.last { $0.firstName == id.label }
     }
 
-    /// The relation itself, or the version that releases have put in its place.
+    /// The relation itself, or the version that has replaced it through releases, which are deployed changes of the
+    /// pipeline's SQL.
     private func successor(of first: RelationID) -> Relation? {
         if let own: Relation = entry(first) { return own }
         var id: RelationID = first

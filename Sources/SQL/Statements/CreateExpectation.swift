@@ -1,7 +1,10 @@
 internal import Dataflow
 
-/// The statement CREATE EXPECTATION, which declares a rule about the quality of data. An expectation is stored as a
-/// materialized view of the rows that violate it.
+/// The statement CREATE EXPECTATION, which declares a rule about the quality of data, such as `ON orders CHECK (amount
+/// > 0)`. An expectation is stored as a materialized view of the rows that violate it. `ON VIOLATION` says whether such
+/// rows are only counted, or also have an effect: `EXCLUDE`, for example, keeps them from the relation's readers.
+///
+/// The file also replaces and drops expectations, and prints their definitions.
 struct CreateExpectation: CustomStatement {
     static let form: String =
         "CREATE EXPECTATION name {ON relation CHECK (condition) [ON VIOLATION {COUNT | EXCLUDE | HOLD}] | [ON relation, …] [ON VIOLATION {COUNT | HOLD}] [WITH (grace = '…')] AS query}"
@@ -123,7 +126,8 @@ struct CreateExpectation: CustomStatement {
         return targets.isEmpty ? inputs : ids.sorted()
     }
 
-    /// A row counts once its time is older than the grace time. The clock of the log decides, so a replay agrees.
+    /// Applies the option `grace`: wraps the query so that a row counts as a violation only once its time is older than
+    /// the grace time. The log's clock decides, so computing the view again from the log gives the same result.
     private func withGrace(_ query: QuerySyntax, _ catalog: Catalog) throws(Failure) -> QuerySyntax {
         if let other: OptionSyntax = options.first(where: { $0.name != "grace" }) {
             throw Failure(
@@ -173,7 +177,8 @@ struct DropExpectation: CustomStatement {
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement {
         let bound: BoundStatement = try binder.drop(drop)
         guard case .drop(let ids) = bound, binder.catalog.usedExclusion(among: ids) != nil else { return bound }
-        // The views downstream must get the rows that the expectation has kept out, which takes a release.
+        // The views downstream must get the rows that the expectation has kept out, so a release builds new versions of
+        // them.
         var draft: ReleaseDraft = ReleaseDraft(
             source: "DROP EXPECTATION \(drop.names.map(\.text).joined(separator: ", "))", tag: "DROP EXPECTATION")
         draft.dropped = Set(ids)

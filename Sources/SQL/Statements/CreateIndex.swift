@@ -1,8 +1,11 @@
 internal import CPgQuery
 internal import Dataflow
 
-// The statements that create, drop and rename indexes. They accept PostgreSQL's syntax, also for indexes that Dataprism
-// only records. The shards that hold a relation's rows build only indexes of plain columns and indexes for text search.
+// The statements that create, drop and rename indexes on tables and materialized views.
+//
+// They accept all of PostgreSQL's syntax, but not every index is really built. The *shards*, which hold a relation's
+// rows for queries, build only indexes of plain columns and indexes for text search. Any other index is only recorded
+// in the catalog.
 
 struct CreateIndex: CustomStatement {
     static let form: String = "CREATE INDEX [IF NOT EXISTS] [name] ON relation (column [ASC | DESC], …)"

@@ -139,7 +139,8 @@ struct CreateSink: CustomStatement {
             dependencies: read.dependencies, binding: read.binding, failureHold: hold)
     }
 
-    /// Refuses columns that leave no name for the mark of a removed row.
+    /// A JSON or CSV sink flags a removed row in an extra field, `_deleted` or `__deleted`. Refuses an input whose own
+    /// columns take both names.
     private func checkMark(_ sink: Relation, connector: String, _ options: [String: String]) throws(Failure) {
         guard connector != "blackhole", ["json", "csv"].contains(options["format"] ?? FormatDescription.standardName),
             !sink.isAppendOnly, Set(sink.columns.map(\.name)).isSuperset(of: ["_deleted", "__deleted"])

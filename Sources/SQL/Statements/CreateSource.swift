@@ -1,7 +1,8 @@
 // The statements that declare a table which a connector fills, and which PostgreSQL's grammar cannot parse: CREATE
 // SOURCE, and CREATE TABLE without a list of columns.
 
-/// Another name for CREATE TABLE. A connector that has fixed columns needs no list of them.
+/// The statement CREATE SOURCE, which is another name for CREATE TABLE. The list of columns may be left out, as for a
+/// connector that has fixed columns.
 struct CreateSource: CustomStatement {
     static let form = "CREATE SOURCE [IF NOT EXISTS] name (column type, …) WITH (connector = '…')"
     private(set) var table: CreateTableSyntax
@@ -21,7 +22,7 @@ struct CreateSource: CustomStatement {
     func bind(_ binder: StatementBinder) throws(Failure) -> BoundStatement { try binder.create(table) }
 }
 
-/// PostgreSQL's grammar reads every other CREATE TABLE.
+/// A CREATE TABLE that has options but no list of columns. PostgreSQL's grammar reads every other CREATE TABLE.
 struct CreateTableWithoutColumns: CustomStatement {
     static let form = "CREATE TABLE [IF NOT EXISTS] name [(column type, …)] WITH (connector = '…')"
     private(set) var table: CreateTableSyntax

@@ -1,10 +1,11 @@
 internal import Dataflow
 
-/// The dead letters of a table or a materialized view, as the input of a sink. Dead letters are the records that a
-/// table has refused, or the rows that a view has failed on.
+/// A user can export bad data with `CREATE SINK s FROM orders.dead`. Such *dead letters* are the records that a table
+/// has refused, or the rows that a materialized view has failed on. ``CreateSink`` uses this type to recognise such an
+/// input name, check the user's rights, and add the operators that feed the sink.
 ///
-/// They are computed again like any rows, so the sink keeps its guarantee. For a view, that takes a second set of its
-/// operators, as far as they cannot be shared.
+/// The sink's dead letters are computed from the log like any other rows, so the sink keeps its delivery guarantee. For
+/// a view, that takes a second set of the view's operators, as far as they cannot be shared.
 struct DeadLetterInput {
     /// The view, or all serving tables of one topic.
     private let owners: [Relation]

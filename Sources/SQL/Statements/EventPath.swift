@@ -1,16 +1,18 @@
 internal import Dataflow
 
-/// Lets a sink write events in the order of their records. This is possible if the path from tables without keys to the
-/// sink has only filters, projections and unions. The operators of that path are copied, so that each row carries its
-/// record's position in the log.
+/// A user who exports events through a sink expects them to arrive in the order in which they were logged, but rows
+/// lose that order on their way through the operators. To let the sink sort them again, each row must carry its
+/// record's position in the log, in extra columns called *places* (``SinkShape/places``).
 ///
-/// A materialized view does not know where its rows came from. So the sink also gets copies of the operators before
-/// such a view.
+/// ``CreateSink`` uses this type to check that the path from tables without keys to the sink has only filters,
+/// projections and unions, and to add copies of these operators that pass the extra columns on. A materialized view
+/// does not know where its rows came from, so the operators that feed a view on the path are copied too.
 struct EventPath {
     private let lowering: Lowering
     private let last: OperatorID
     private var nodes: [OperatorID: GraphNode] = [:]
-    /// A table whose old records only a materialized view on the way keeps. The sink must then read that view.
+    /// A table on the path that deletes old records, whose rows then survive only in a materialized view on the path.
+    /// The sink must then read that view, and loses the order.
     private(set) var expiring: Relation?
 
     /// Returns nil if the rows of this node are not such events.
@@ -83,7 +85,8 @@ struct EventPath {
         }
     }
 
-    /// Adds an input from the view, which no row passes. If the table loses records, a release takes the view's rows back through it.
+    /// Adds an input from the original view, behind a filter that no row passes. If the table later loses records, a
+    /// deployed change of the pipeline (a release) can retract the view's rows from the sink through this input.
     private func withWayBack(_ input: Copy, from view: GraphNode) -> Copy {
         var all: Copy = withPlacesLast(input, behind: view.types)
         lowering.read(view)

@@ -1,8 +1,11 @@
 internal import Dataflow
 
-/// The options that a new Kafka source discovers in Kafka if its statement leaves them out, such as `key_format`.
+/// If a CREATE SOURCE for Kafka leaves out `key_format` or `schema_version`, Dataprism discovers the value in Kafka.
+/// The table stores such *found* options, while its statement stays as the user wrote it, so that deploying the same
+/// SQL file again changes nothing.
 ///
-/// The table stores them, and its statement stays as it was written. So releasing the same file again changes nothing.
+/// Because the statement lacks them, these options need help in two places: this type hands them on to the table's next
+/// version, and adds them when the table's definition is printed.
 package enum FoundOptions {
     package static let keyFormat: String = "key_format"
     private static let names: [String] = [keyFormat, "schema_version"]

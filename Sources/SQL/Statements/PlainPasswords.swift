@@ -10,7 +10,8 @@ package enum PlainPasswords {
     private static let secrets: [String] = ["password", "token"]
 
     /// - Parameter options: those of a connection, a source or a sink.
-    /// - Parameter former: those of the definition that this one replaces. It may go on as it was.
+    /// - Parameter former: those of the definition that this one replaces. If that definition already sent a secret in
+    ///   plain text to the same host, the new one may do so too.
     package static func check(
         _ options: [String: String], connector: String, after former: [String: String]?, _ catalog: Catalog
     ) throws(Failure) {

@@ -1,7 +1,8 @@
 package import Dataflow
 
-/// Parses and prints the option `freshness` of materialized views and sinks. With this option, a relation promises to
-/// lag behind its input by at most a certain time.
+/// A user can declare how far a materialized view or a sink may lag behind its input, with an option such as `freshness
+/// = '5 seconds'`. The code calls this target the relation's *promise*. This file parses the option, prints it for a
+/// definition, and carries a value that `ALTER` has set over to the relation's next version.
 enum Promise {
     static let option: String = "freshness"
 

@@ -24,8 +24,8 @@ enum ProtobufNumbers {
         )
     }
 
-    /// Returns the names of the message's fields in order. The mark of a removed row follows the columns, unless
-    /// Kafka's tombstones do its work.
+    /// Returns the names of the message's fields in order. The field `_deleted`, which flags a removed row, follows the
+    /// columns, unless Kafka's tombstones signal the removal.
     private static func fields(of sink: Relation, connector: String, _ options: [String: String]) -> [String] {
         let written: [Int] = sink.columns.places(of: options["value_columns"]) ?? Array(sink.columns.indices)
         let hasMark: Bool = !sink.isAppendOnly && (connector != "kafka" || sink.key.isEmpty)

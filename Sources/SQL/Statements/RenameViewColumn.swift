@@ -1,7 +1,10 @@
 internal import Dataflow
 
-/// The statement `ALTER VIEW … RENAME COLUMN`, which gives a column of a view another name. As in PostgreSQL, the
-/// view's readers go on with the same column, so their statements are rewritten in the same release.
+/// The statement `ALTER VIEW … RENAME COLUMN`, which gives a column of a view another name. As in PostgreSQL, views
+/// that read the column keep working. Views are stored as SQL text, so the statement rewrites that text for the view
+/// and for its readers, and deploys all the new versions together as one *release*.
+///
+/// The file also records each column's original name, by which later versions of the view recognise a renamed column.
 struct RenameViewColumn: CustomStatement {
     static let form: String = "ALTER {VIEW | MATERIALIZED VIEW} [IF EXISTS] name RENAME [COLUMN] column TO new_name"
     private let name: NameSyntax
@@ -67,7 +70,8 @@ extension Relation {
     /// Whether the relation is a plain or a materialized view.
     var isView: Bool { kind == .view || kind == .materializedView }
 
-    /// Lets the next version of a view know which columns of the former one its own columns are.
+    /// Records, in this new version of a view, the name that each renamed column had at first. That name identifies the
+    /// column across the view's versions.
     mutating func inheritFirstNames(_ catalog: Catalog) {
         guard let old: Relation = catalog.replaced.flatMap({ catalog[$0] }), old.isView else { return }
         let known: [String: String] = old.firstColumnNames ?? [:]

@@ -35,7 +35,8 @@ struct SinkColumnOptions {
         return changed
     }
 
-    /// Whether the keys of the sink's records have the name of a renamed column in them. The same row would get another key.
+    /// Whether the keys of the sink's messages contain the name of a renamed column, so that the same row would get
+    /// another key after the renaming.
     var changesKeys: Bool {
         guard followed["key_columns"] != nil else { return false }
         let isOneColumn: Bool = options["key_columns"]?.contains(",") == false
@@ -68,7 +69,8 @@ struct SinkColumnOptions {
 }
 
 extension Relation {
-    /// The statement of a sink whose options name the same columns after a change of its input. nil if the present one does.
+    /// Returns this sink's CREATE statement with its options rewritten for the renamed columns of its input. Returns
+    /// nil if no option needs to change.
     func statement(ofSinkFollowing change: RelationChange, in catalog: Catalog) throws(Failure) -> String? {
         guard case .sink(let sink)? = catalog.state.node(node)?.kind, sink.deadLetters == nil, !catalog.hasFormerNodes,
             catalog.state.input(ofSink: self)?.id == change.old.id

@@ -1,7 +1,13 @@
 internal import Dataflow
 
-/// The defaults of sinks that earlier releases did not have. A new sink stores them among its options, so a sink that
-/// lacks them goes on as it was created, also when a release gives it a new version.
+/// Newer versions of Dataprism have safer defaults for sinks, but an upgrade must not change what an existing sink
+/// writes. So ``CreateSink`` calls this type to write these defaults into the stored options of each new sink. A sink
+/// that lacks them keeps its old behaviour, also when a deployed change of the pipeline's SQL (a *release*) replaces it
+/// with a new version.
+///
+/// The defaults guard CSV values for spreadsheets, escape the values in Redis and MQTT keys, refuse to take over a
+/// target that already has rows, and verify a database's certificate. The check against plain-text passwords runs here
+/// too.
 enum SinkDefaults {
     /// The connectors whose sinks have ``ConnectorOption/takeOver``.
     private static let overwriting: Set<String> = [

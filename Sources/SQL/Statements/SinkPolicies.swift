@@ -1,7 +1,9 @@
 package import Dataflow
 
-/// Plans a sink whose owner is restricted by row policies. The policies' conditions become a part of the sink's plan,
-/// so that the sink cannot export rows that its owner may not read.
+/// Plans a sink whose owner, the user who has created it, is restricted by row-level security policies. The policies'
+/// conditions become a part of the sink's plan, so that the sink cannot export rows that its owner may not read.
+/// ``CreateSink`` gets the input of a sink from here, and `followingPolicies` plans an existing sink anew when the
+/// policies change.
 enum SinkPolicies {
     /// The rows of a sink's input that the client may read.
     struct Input {

@@ -1,8 +1,12 @@
 package import Dataflow
 
-/// Lets a new sink continue where the sink that it replaces has stopped. When a sink's input gets a new version, a
-/// release drops the sink and creates it again. If the target stays the same, the new sink keeps the old one's key and
-/// history, and writes only the difference.
+/// When a user deploys a change of a view (a *release*), each sink of that view is dropped and created again over the
+/// view's new version. The sink's *target*, such as a Kafka topic or a PostgreSQL table, already has the old sink's
+/// rows, and should not get them all a second time.
+///
+/// This extension makes the new sink the old one's successor. It checks that the target and the key are the same, and
+/// hands over the old sink's history, so that the new sink writes only the difference. It also records the old column
+/// layouts (*shapes*), which are needed for changes that the old sink has not delivered yet.
 extension Deployment {
     /// The options that say where a sink's rows go and how they look. If one of them changes, the sink has a new
     /// target, to which it has written nothing yet.
@@ -67,8 +71,8 @@ extension Deployment {
         return former.columnNames(in: own)
     }
 
-    /// Changes that wait in former columns go to the same columns under their new names. A batch that is on its way is written with
-    /// the options that it had.
+    /// Updates the former column layouts after a renaming, so that undelivered changes go to the same columns under
+    /// their new names. A batch that is already being written keeps the options that it had.
     private mutating func follow(renames names: [String: String], formerOptions: [String: String]) {
         guard names.contains(where: { $0.key != $0.value }), case .sink(var sink)? = graph.nodes.last?.kind else {
             return
@@ -146,7 +150,8 @@ extension Deployment {
                     lastInput: last, columns: old.columns + (former.isOrdered == true ? SinkShape.places : []),
                     key: old.key))
         }
-        // The driver keeps older inputs than the new sink names, if the sink's last batch came from them.
+        // The node that commits the sink's batches (the driver) keeps older inputs than the new sink names, if the
+        // sink's last batch came from them. So their layouts must stay too.
         let oldest: SinkInput? = beginsAnew ? nil : old.history?.inputs.first ?? relation.history?.inputs.first
         if beginsAnew || old.sequence > 0 { shapes.removeAll { $0.lastInput < oldest?.sequence ?? .max } }
         sink.shapes = shapes.isEmpty ? nil : shapes

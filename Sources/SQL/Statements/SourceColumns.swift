@@ -1,7 +1,9 @@
 package import Dataflow
 
-/// Completes a `CREATE SOURCE` that names no columns. The node finds the columns in the external system, and this
-/// extension writes them into the statement's text. So the stored statement can be replayed without that system.
+/// A user may write `CREATE SOURCE` without columns, and let Dataprism find them in the external system, such as a
+/// PostgreSQL table. This file has the compiler's part of that. It recognises such a statement, and makes a *draft*, a
+/// table with options but no columns, with which the node can ask the external system. It then writes the columns that
+/// were found into the statement's text, so that the stored statement can be compiled again without that system.
 extension ParsedStatement {
     private var tableSyntax: CreateTableSyntax? {
         switch syntax {
@@ -18,8 +20,8 @@ extension ParsedStatement {
         return table.options.contains { $0.name == "connector" || $0.name == Connection.option }
     }
 
-    /// The table whose columns are to be found, with the options of its connection. nil if its connector has fixed
-    /// ones, or takes pushes.
+    /// Returns the table whose columns are to be found, with the options of its connection. Returns nil if its
+    /// connector has fixed columns, or if clients push the records over HTTP.
     package func draft(_ catalog: Catalog, _ connectors: [ConnectorDescription]) throws(SQLError) -> TableSchema? {
         guard lacksColumns, let table: CreateTableSyntax = tableSyntax else { return nil }
         do throws(Failure) {
@@ -32,7 +34,7 @@ extension ParsedStatement {
         }
     }
 
-    /// The text before and after the place of the columns.
+    /// The statement's text before and after the point at which the columns are inserted.
     private var halves: (head: String, tail: String) {
         let source = SourceText(text)
         let end: Int = source.range.upperBound

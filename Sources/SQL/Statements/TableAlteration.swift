@@ -128,7 +128,7 @@ package struct TableAlteration: Sendable {
             }
         }
         try binder.catalog.check(.read, table.id, at: name.location)
-        // A node of an earlier release cannot start a table from copies of its rows.
+        // A node with an older version of Dataprism cannot start a table from copies of its rows.
         if binder.catalog.hasFormerNodes, !table.isTemporary {
             throw Failure(
                 .objectNotInPrerequisiteState,

@@ -1,7 +1,9 @@
 package import Dataflow
 
 /// Writes the names of enum types into stored and generated statements. Such a statement is read again later, perhaps
-/// under another search path or after the enum was renamed, and must still mean the same type.
+/// under another search path or after the enum was renamed, and must still mean the same type. So these helpers qualify
+/// an enum's name with its schema, and replace outdated names. One helper likewise refreshes the labels of an enum in a
+/// column description that a session has cached.
 extension EnumType {
     /// A name that finds it with any search path.
     package var qualified: String { "\(SQLText.typed(schema)).\(SQLText.typed(name))" }

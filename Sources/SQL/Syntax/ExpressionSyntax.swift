@@ -1,6 +1,11 @@
 internal import Dataflow
 
-/// A scalar expression as written. It can only hold supported forms. The tree reader refuses the others by name.
+/// The syntax tree of a SQL expression such as `price * 2`, as the user wrote it, before names and types are resolved.
+/// ``TreeReader`` builds it from the output of PostgreSQL's parser and refuses unsupported forms, so the tree holds
+/// only forms that Dataprism supports. ``ExpressionBinder`` then compiles it.
+///
+/// The file also has the parts of expressions (types, calls, windows and sort keys), and PostgreSQL's rule for naming a
+/// result column that has no alias.
 package struct ExpressionSyntax: Sendable {
     var kind: Kind
     /// The byte in the parsed text, counted from 0. −1 if unknown.
@@ -67,7 +72,7 @@ package struct ExpressionSyntax: Sendable {
         case assigned(ExpressionSyntax, ColumnSchema)
         /// An item of a select list that the binder has made of this clause, which allows no aggregates.
         case ofOneRow(ExpressionSyntax, clause: String)
-        /// A column of FROM by its place. Only the binder makes it.
+        /// A column of FROM by its index. Only the binder makes it.
         case input(Int)
     }
 }
@@ -105,7 +110,7 @@ struct CallSyntax: Sendable {
     var orderBy: [SortSyntax] = []
     var isWithinGroup = false
     var over: WindowSyntax?
-    /// The arguments are a whole row's, which is written out now.
+    /// Whether the first argument was a whole row, which the binder has already written out as a JSON object.
     var isOfRows = false
     var ignoresNulls: Bool = false
 
@@ -151,8 +156,9 @@ struct SortSyntax: Sendable {
 }
 
 extension ExpressionSyntax {
-    /// The name that PostgreSQL gives a column without an alias. Names from a type or CASE are weak, and CASE itself
-    /// uses only strong ones. The names of sub-queries are given by their locations.
+    /// The name that PostgreSQL gives a column without an alias. A name is *strong* if it comes from a column or a
+    /// function, and weak if it is only a type's name or "case". A cast or a CASE takes over the name of its operand
+    /// only if that name is strong. `subqueryNames` has the names of sub-queries by their locations.
     func columnName(_ subqueryNames: [Int: String] = [:]) -> (name: String, isStrong: Bool) {
         switch kind {
         case .column(_, let name), .field(_, let name): return (name, true)

@@ -1,7 +1,10 @@
 package import Dataflow
 
 // Handles names that may have a schema, such as `shop.orders`: how they are split, which relation they find on the
-// search path, and how they are written back as SQL. At the end, constraints are written as SQL in the same way.
+// search path, in which schema a new relation is created, and how names are quoted when they are written back as SQL.
+//
+// The end of the file prints a table's constraints as SQL, and words the notice that a new constraint stops a table
+// from accepting records over HTTP.
 
 extension NameSyntax {
     /// The only database.
@@ -27,7 +30,8 @@ extension NameSyntax {
         self.init(qualifier: relation.schemaName, name: relation.localName, location: location)
     }
 
-    /// For `orders.dead`, the name `orders`. nil if it is no name of dead letters.
+    /// For `orders.dead`, which names the refused records (dead letters) of `orders`, returns the name `orders`.
+    /// Returns nil for any other kind of name.
     var ownerOfDeadLetters: NameSyntax? { owner(of: "dead") }
 
     func owner(of part: String) -> NameSyntax? {
@@ -109,7 +113,8 @@ extension SQLText {
 }
 
 extension Constraint {
-    /// Its name as SQL. Earlier releases have stored names that are too long for that.
+    /// The constraint's name as SQL. It is shortened, because older versions of Dataprism have stored names that are
+    /// too long for an identifier.
     var typedName: String { SQLText.typed(DerivedName.fitting(name)) }
 
     /// Returns the constraint as it stands in CREATE TABLE, after its name.
@@ -131,7 +136,8 @@ extension Constraint {
 }
 
 extension Relation {
-    /// Tells the client who adds these constraints which pushes they refuse. nil if they refuse none.
+    /// Returns the notice that one of these new constraints makes the table refuse pushes, which are records sent over
+    /// HTTP. Returns nil if none of them does.
     func notice(ofNew constraints: [Constraint]) -> String? {
         let names: Set<String> = Set(constraints.map(\.name))
         return ownRules.first { $0.kind == .key && names.contains($0.name) }.map {

@@ -68,7 +68,7 @@ struct PatternSyntax: Sendable {
                 "ALL ROWS PER MATCH with FINAL or unmatched rows", at: parser.location,
                 hint: "Use a window over MATCH_NUMBER(), or a left join.")
         }
-        // It names a variable, so it is read after the pattern.
+        // The clause AFTER MATCH may name a pattern variable, so it is read after the pattern.
         var after: StatementParser = parser
         if parser.sees("AFTER MATCH") { parser.rest.removeFirst(parser.count(before: ["PATTERN ("])) }
         try parser.expect("PATTERN (")

@@ -1,7 +1,8 @@
 internal import Dataflow
 
-/// The syntax tree of a supported statement, as it was written. No name in it is resolved yet: ``StatementBinder`` does
-/// that.
+/// The syntax tree of a supported SQL statement, as the parser has read it. No name in it is resolved yet:
+/// ``StatementBinder`` does that. The rest of the file has the tree's nodes for CREATE TABLE, CREATE VIEW, DROP and
+/// queries. A `location` is a byte offset into the statement's text, for error messages.
 indirect enum StatementSyntax: Sendable {
     case createTable(CreateTableSyntax)
     case createView(CreateViewSyntax)
@@ -41,7 +42,8 @@ package struct CreateTableSyntax: Sendable {
     var hasNullKeys: Bool = false
     var likes: [LikeSyntax] = []
     var onCommit: Temporary.Ending?
-    /// The topic that it got when it was bound before. Its transaction may have rows for it.
+    /// The topic (the table's part of the log) that the table got when this statement was bound before. The statement's
+    /// transaction may already have rows for that topic.
     var formerTopic: String?
     package var options: [OptionSyntax] = []
 }
@@ -63,7 +65,7 @@ struct CreateViewSyntax: Sendable {
     var query: QuerySyntax
     var isMaterialized: Bool
     var options: [OptionSyntax] = []
-    /// The place of `EMIT ON WINDOW CLOSE`. nil without it.
+    /// The location of `EMIT ON WINDOW CLOSE`. nil without that clause.
     var emitsOnClose: Int?
     /// False for `WITH NO DATA`.
     var waitsForRows: Bool = true
@@ -101,7 +103,7 @@ struct DropSyntax: Sendable {
 /// A query with the clauses that apply to all of it.
 package struct QuerySyntax: Sendable {
     var with: [CommonTableSyntax]
-    /// The place of `WITH RECURSIVE`. Its tables may then use themselves.
+    /// The location of `WITH RECURSIVE`. The tables of such a WITH may refer to themselves.
     var recursive: Int?
     var body: Body
     var orderBy: [SortSyntax]
@@ -109,7 +111,8 @@ package struct QuerySyntax: Sendable {
     var offset: ExpressionSyntax?
     /// `FETCH FIRST … ROWS WITH TIES`.
     var hasTies = false
-    /// FOR UPDATE or FOR SHARE. It is of all tables unless OF names some, and waits unless NOWAIT follows.
+    /// FOR UPDATE or FOR SHARE. The clause locks rows of all tables unless OF names some, and waits unless NOWAIT
+    /// follows.
     var locking: (isOfAll: Bool, waits: Bool)?
 
     indirect enum Body: Sendable {
@@ -157,7 +160,8 @@ struct SelectSyntax: Sendable {
     var having: ExpressionSyntax?
     var windows: [(name: String, window: WindowSyntax)] = []
 
-    /// See ``ForeignClauses``. A well-formed one is one expression.
+    /// The condition of QUALIFY, which ``ForeignClauses`` passes through PostgreSQL's parser disguised as a window. A
+    /// well-formed clause has exactly one expression.
     var qualify: [ExpressionSyntax]? { windows.first { $0.name == ForeignClauses.mark }?.window.partitionBy }
 }
 
@@ -170,7 +174,8 @@ indirect enum FromSyntax: Sendable {
     case asOf(AsOfSyntax, AliasSyntax?)
     case pattern(FromSyntax, PatternSyntax, AliasSyntax?)
     case sample(FromSyntax, percent: ExpressionSyntax, seed: ExpressionSyntax?)
-    /// Rows that the session gives under this id, with each one's place behind these columns. Only the binder makes it.
+    /// Rows that the session supplies under this id. After these columns, each row has its position. Only the binder
+    /// makes this case.
     case rows(RelationID, [Scope.Column])
 
     /// Where it begins. −1 if unknown.

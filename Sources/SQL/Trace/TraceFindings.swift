@@ -1,7 +1,9 @@
 package import Dataflow
 
-/// The result of a TRACE statement, as a ``Tracer`` has found it: the records that produced some rows of a view, how
-/// these rows have changed, and which steps have dropped other candidates.
+/// A user who wonders why a view has some row, or lacks it, runs the statement TRACE. A ``Tracer`` then computes the
+/// view again from the relevant records in the log (a *replay*). This type holds the answer: the records that produced
+/// the rows, how the rows have changed over time, and which steps, such as filters or joins, have dropped other
+/// candidates.
 package struct TraceFindings {
     /// Rows of sources by their tables, and rows of the views in ``stops``. A row may be there twice. In a table without
     /// a key, it may have only its metadata.
@@ -27,17 +29,18 @@ package struct TraceFindings {
         case noPartner = "no partner"
     }
 
-    /// The views that the client may not look behind.
+    /// The views at which the trace stops, because the client may not read their inputs.
     package var stops: Set<RelationID> = []
     /// The records that produced the rows.
     package var records: Records = [:]
-    /// Whether the replay has given the rows that are served.
+    /// Whether the replay has produced the same rows that queries of the view return.
     package var isFaithful: Bool = true
     /// The changes of the rows, the oldest first, with the columns of the plan's query.
     package var changes: [(time: Int64, rows: [Delta])] = []
-    /// The changes up to this time are not told apart.
+    /// All changes up to this time are reported together, as one change.
     package var horizon: Int64 = .min
     package var drops: [Drop] = []
-    /// Records of these slices could have reached the rows, if their tables had taken them.
+    /// For each table, descriptions of the records that could have contributed to the rows, had the table accepted
+    /// them.
     package var searches: [RelationID: [TraceSlice]] = [:]
 }

@@ -1,6 +1,10 @@
 package import Dataflow
 
-/// The plan for tracing rows of a view back to their records. It covers only what the client is allowed to see. See
+/// The statement TRACE tells a user which records in the log have produced certain rows of a view. This file binds that
+/// statement. The resulting plan has the query that selects the rows, and the operators between the tables and the
+/// view, which a ``Tracer`` then runs again.
+///
+/// The plan covers only what the client is allowed to see: it stops at a view whose inputs the client may not read. See
 /// `docs/decisions/0068-trace.md`.
 package struct TracePlan: Sendable {
     package let relation: Relation
@@ -26,7 +30,8 @@ package struct TracePlan: Sendable {
     }
 
     /// Adds the operators of a relation, and those of its inputs. Returns false, and adds nothing, unless the client
-    /// may read all that these operators read. Which records reach a row would tell of the rest.
+    /// may read everything that these operators read. Otherwise, seeing which records reach a row would reveal
+    /// something about the forbidden inputs.
     fileprivate mutating func add(_ last: GraphNode, of view: Relation, unstored: [GraphNode] = []) -> Bool {
         var read: Set<RelationID> = [view.id]
         var names: [RelationID] = catalog.state.inputs(of: view)

@@ -1,7 +1,8 @@
 internal import Dataflow
 
-// Helpers for the batches of rows that a `Tracer` keeps while it replays a view's operators: selecting rows by their
-// values, cancelling and packing rows, and grouping changes by time.
+// To answer a TRACE statement, which asks what records have produced some rows of a view, a `Tracer` runs the view's
+// operators again and keeps their rows in memory. These are its helpers for such batches of rows (`Delta`): selecting
+// rows by their values, cancelling insertions against removals, packing small batches, and grouping changes by time.
 
 /// The set of values that some rows have in certain columns. It serves to find other rows with the same values.
 struct RowValueSet {
@@ -87,7 +88,7 @@ extension [Delta] {
 
 /// The changes of some rows, by the append times of the records that caused them.
 struct TraceHistory {
-    /// The changes up to this time are not told apart. All of them have this time.
+    /// All changes up to this time are merged, and are filed under this time.
     var horizon: Int64 = .min
     var changes: [Int64: [Delta]] = [:]
 

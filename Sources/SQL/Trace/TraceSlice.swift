@@ -1,15 +1,19 @@
 package import Dataflow
 
-/// A filter that selects the rows of one operator which a TRACE statement looks at, so that the trace need not keep all
-/// rows.
+/// The statement TRACE explains a few rows of a view by running the view's operators again. Keeping every row of every
+/// operator would take too much memory, so the trace keeps only the rows that can matter, a *slice*. This type is the
+/// filter that selects the slice of one operator: a list of *terms*, which are tests such as `id = 7` that a row must
+/// all pass.
 ///
-/// It differs from a ``RowSlice`` in two ways. Its sets have whole hashes, so that no unrelated row is reported. And it
-/// includes a row on which a term fails, so that the row's error is found.
+/// It differs from a ``RowSlice``, the similar filter of partial backfills, in two ways. Its sets have whole hashes, so
+/// that no unrelated row is reported. And it includes a row on which a term raises an error, so that the trace finds
+/// that error.
 package struct TraceSlice: Sendable {
     package typealias Prefilter = (Delta) -> Delta
 
     let terms: [SliceNeeds.Term]
-    /// The hashes of the terms that test ``RowSlice/Test/among(_:)``, by their roots.
+    /// For each term that tests whether a value is in a set (``RowSlice/Test/among(_:)``), the hashes of that set. The
+    /// key is the term's `root`, a number that identifies the term.
     let sets: [Int: Set<UInt64>]
 
     package var columns: Set<Int> { terms.reduce(into: []) { $0.formUnion($1.columns) } }
@@ -70,7 +74,7 @@ package struct TraceSlice: Sendable {
         return withExtendedLifetime(keys) { Array(UnsafeBufferPointer(start: keys.hashes, count: count)) }
     }
 
-    /// A query for at least these rows of a relation in shards.
+    /// Returns a query over a relation's stored rows that gives at least the rows of this slice.
     package func query(of relation: RelationID, _ columns: [ColumnSchema]) -> QueryPlan {
         let types: [DataType] = columns.map(\.type)
         let tests: [Expression] = terms.map(\.term).filter { $0.test == .isTrue && !$0.value.mayFail }.map(\.value)

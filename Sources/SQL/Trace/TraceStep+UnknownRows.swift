@@ -1,8 +1,12 @@
 internal import Dataflow
 
-/// Lets a trace recognise the operators that ``UnknownRows`` adds to a plan in order to hold back results which a
-/// failed or waiting row could change. The user has written none of their conditions, so a trace says only that a row
-/// is held back.
+/// The statement TRACE tells a user which step of a view has dropped a row. But some operators of a view do not come
+/// from the user's SQL. ``UnknownRows`` adds them to hold back results that an *unknown* row could change: a row that
+/// has failed, as by a division by zero, or that waits for the answer of an external call. Quoting the conditions of
+/// these operators would only confuse the user.
+///
+/// This file recognises the added operators, and their helper columns (*marks*), by their shape in the graph. The trace
+/// then says only that a row is held back.
 extension TraceStep {
     static let heldBack: String = "held back, because a row that has failed or waits could change it"
 

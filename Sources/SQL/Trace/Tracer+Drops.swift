@@ -1,10 +1,12 @@
 internal import Dataflow
 
-/// The part of TRACE that explains why a row is missing from a view. It finds the steps, such as filters, joins and
-/// rankings, that have dropped rows which could have met the user's condition.
+/// The part of the statement TRACE that explains why a row is missing from a view. The ``Tracer`` has already run the
+/// view's operators again over the relevant rows. This file walks from the view towards its tables, and at each step,
+/// such as a filter, a join or a ranking, notes the rows that went in but did not come out, with the reason.
 ///
-/// The replayed slice also has the rows that merely affect such rows, such as their rivals in a ranking. The terms here
-/// leave those rows out.
+/// The user's condition is carried along as *terms*, which are tests on the columns of the step at hand. The replayed
+/// rows also include those that merely affect the wanted rows, such as their rivals in a ranking. The terms here leave
+/// such rows out.
 extension Tracer {
     /// How many different errors of one operator are told apart.
     private static let errorsMax: Int = 20
@@ -73,7 +75,8 @@ extension Tracer {
                     .coalesce([test, .literal(.boolean(false), type: .boolean)], type: .boolean))
                 let lost: [Delta] = try self.rows(rows, where: fails)
                 let detail: String = "\(ExpressionText.describe(test, names)) is not true"
-                // A test for NULL of a mark, or of a value that was only tried, sends rows on by another way.
+                // Some filters only split rows between two branches of the plan, and drop nothing. They test for NULL
+                // in a helper column (a mark), or in a value that was computed with its errors suppressed.
                 let isFork: Bool = test.testsOnlyForNull
                 if !test.columns.isDisjoint(with: marks) {
                     if !isFork { try note(.waiting, TraceStep.heldBack, lost, of: from, in: step) }
@@ -107,7 +110,8 @@ extension Tracer {
         try slice([SliceNeeds.Term(term: RowSlice.Term(test, .isTrue), root: 0)]).rows(of: rows, keepsFailures: false)
     }
 
-    /// Rows that meet the terms on the operator's input, but not those on its results.
+    /// Notes the rows that meet the condition on the operator's input columns, but whose computed results do not meet
+    /// it.
     private func findOtherValues(in step: TraceStep, _ terms: Terms, kept: Set<Int>) throws {
         let own: Terms = terms.filter { !kept.contains($0.root) && $0.root >= 0 }
         guard !own.isEmpty, try slice(terms).rows(of: step.made).isEmpty else { return }
@@ -212,7 +216,8 @@ extension Tracer {
             if case .or(let tests)? = join.condition, join.keys[0].isEmpty, on.contains("> 0 THEN 1 ELSE 0 END"),
                 tests.count > 1
             {
-                // The planner has made counts of NOT IN, and the row of these is no record.
+                // The planner has rewritten NOT IN as a join with one row of counts. That row is not a record, so only
+                // the left side is reported.
                 let reason: String =
                     "the comparison with the sub-query over \(others) is not true. For NOT IN and ALL, a NULL on either side is enough"
                 if side == 0 { try note(.filtered, reason, lost, of: step.inputs[side], in: step) }

@@ -61,8 +61,8 @@ extension Tracer {
         }
     }
 
-    /// Returns the records at the offsets of these rows. A record that updates only some columns also needs the other
-    /// records of its key.
+    /// For a table with a key, returns the records that have written these rows, found by partition and offset. A
+    /// record that updates only some columns also needs the other records of its key.
     private func versions(_ rows: [Delta], among records: [Delta], key: [Int], width: Int) -> [Delta] {
         let own: [Delta] = records.having(width...width + 1, in: RowValueSet(rows, width...width + 1))
         let partial: RowValueSet = RowValueSet(own.having(weight: UpsertWeight.keepsAny), key, equality: .sql)

@@ -1,8 +1,12 @@
 package import Dataflow
 
 // Runs a TRACE statement, which tells the user which records have produced some rows of a view, or why a row is
-// missing. The tracer replays the view's operators over only the relevant rows, a *slice*, and keeps each operator's
-// output for inspection.
+// missing. Views keep no such lineage, so the `Tracer` reads the records from the log and runs the view's operators
+// again, keeping each operator's output in a `TraceStep`.
+//
+// To keep that small, it pushes the user's condition from the view down to the tables, as a list of tests (*terms*) for
+// each operator, and handles only the rows that pass them, a *slice*. The files Tracer+Records and Tracer+Drops then
+// search the steps for the answer.
 
 /// The source from which a ``Tracer`` gets its rows. All rows are as of the same position in the log.
 package protocol TraceInput: AnyObject {
@@ -48,9 +52,9 @@ package final class Tracer {
     let plan: TracePlan
     let input: any TraceInput
     let needs: SliceNeeds
-    /// The last tick below the frontier.
+    /// The time of the log's clock at the position that is traced, which is the view's `now()`.
     let clock: Int64?
-    /// How many of a slice's last append times are told apart.
+    /// How many of the newest append times get a history entry of their own. Older changes are merged.
     let timesMax: Int
     var text: OperatorText
     var findings: TraceFindings = TraceFindings()
@@ -77,7 +81,8 @@ package final class Tracer {
             plan.relation.columns.firstIndex { $0.name == column.name }
         }
         var terms: Terms = plan.terms
-        // A condition on sums alone would need all groups.
+        // A condition on aggregate results alone cannot be pushed below the aggregate, so all groups would be replayed.
+        // The keys of the rows that the query has found narrow the slice instead.
         let nodes: [GraphNode] = plan.nodes.values.sorted { $0.id < $1.id }.filter { !$0.inputs.isEmpty }
         let lost: Int = SliceNeeds([root: terms], plan.nodes.values.filter(\.inputs.isEmpty) + nodes) {
             if case .aggregate = $0.kind { true } else { false }
@@ -162,7 +167,8 @@ package final class Tracer {
         return step
     }
 
-    /// The side with a condition comes first. The other one is read only for the keys that this side has ever had.
+    /// Traces both inputs of a join. The side that the user's condition restricts is traced first. The other side is
+    /// then read only for the join keys that the first side has ever had.
     private func addSides(to step: TraceStep, _ join: OperatorKind.Join, _ terms: Terms) async throws {
         let ids: [OperatorID] = step.node.inputs
         let types: [[DataType]] = ids.map { plan.nodes[$0]?.types ?? [] }
@@ -184,7 +190,8 @@ package final class Tracer {
     private func records(for upsert: GraphNode, key: [Int], _ terms: Terms) async throws -> TraceStep {
         var own: Terms = SliceNeeds.terms(terms, on: key, as: key)
         if own.isEmpty, let term: SliceNeeds.Term = terms.first {
-            // A record may leave columns as they were. So no single one need meet all terms.
+            // A record may update only some columns of its row, so a row can meet all terms although none of its
+            // records does.
             let isWhole: Bool = plan.catalog[upsert.owner]?.schema.map(Self.hasWholeRecords) == true
             let first: Terms = isWhole ? terms : term.columns.count == 1 ? [term] : []
             let found: TraceStep = try await step(upsert.inputs[0], first, needed: Set(key), for: upsert.owner)
@@ -253,6 +260,6 @@ extension OperatorKind.Join {
 }
 
 extension OperatorKind.AsOf {
-    /// A join that needs the same rows.
+    /// An ordinary left join on the same keys, which needs the same input rows as this ASOF join.
     var onKeys: OperatorKind.Join { OperatorKind.Join(kind: .left, leftKeys: leftKeys, rightKeys: rightKeys) }
 }

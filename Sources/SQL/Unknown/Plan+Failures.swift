@@ -1,8 +1,8 @@
 internal import Dataflow
 
 // Tells which plans and expressions can fail on a row, as by a division by zero, and builds expressions that test for
-// such a failure. In a view, a failed row becomes a dead letter, and `UnknownRows` uses these helpers to find the
-// results that the row could have changed.
+// such a failure. In a view, a failed row is set aside with its error as a *dead letter*, and the view goes on without
+// it. `UnknownRows` uses these helpers to find and hold back the results that the row could have changed.
 
 extension Plan {
     /// Whether this step itself can fail a row.

@@ -1,10 +1,12 @@
 internal import Dataflow
 
-/// Keeps a costly value from being computed twice for each good row. ``UnknownRows`` finds the rows that fail in a step
-/// by evaluating its expressions again, and a costly expression may be most of the view's work.
+/// When an expression of a view fails on a row, ``UnknownRows`` holds back the results that this row could change. It
+/// finds the failed rows by evaluating the expression a second time. For a costly expression, such as a regular
+/// expression or a plug-in call, that could double the view's work.
 ///
-/// So the step first tries its values without raising errors. Only the rows that get a NULL go through the step as it
-/// was written.
+/// This rewrite of the plan avoids that. A filter or projection first computes its costly values once, with NULL in
+/// place of an error. Rows without a NULL use these values directly. Only the few rows with a NULL go through the
+/// original step, where they may fail and are evaluated again.
 extension UnknownRows {
     /// - Parameter isWatched: whether a later step needs to know the rows that fail in this plan.
     func computingCostlyValuesOnce(_ plan: Plan, isWatched: Bool = false) -> Plan {

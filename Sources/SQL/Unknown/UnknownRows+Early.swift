@@ -1,10 +1,11 @@
 internal import Dataflow
 
-/// Moves values that can fail from after a step to before it. The step then meets a failed row as an *unknown* row, and
-/// can hold back the results that this row could change (see ``UnknownRows``). Values are moved in two places:
+/// In a view, an expression can fail on a row, as by a division by zero, and the row is then left out. ``UnknownRows``
+/// holds back the results that such a row could change, but a step can do so only for rows that have failed *before*
+/// it. So this rewrite of the plan moves expressions that can fail from after a step to before it, in two cases:
 ///
-/// Before row numbers and ranks, because the numbers that a view shows would otherwise skip that of a failed row. And
-/// before sessions and overlapping windows that are aggregated, so that the row fails once, and not in each window.
+/// - Row numbers and ranks. If the row failed after the numbering, the view would show 1, 2, 4, with a gap.
+/// - Sessions and overlapping windows that are aggregated. The row then fails once, and not once in each window.
 extension UnknownRows {
     func failingEarly(_ plan: Plan) throws(Failure) -> Plan {
         guard !isPartial, plan.mayFail else { return plan }
@@ -28,7 +29,8 @@ extension UnknownRows {
     private static func beforeNumbers(_ plan: Plan) -> Plan? {
         guard case .project(let input, let values) = plan else { return nil }
         var step: Plan = input
-        // A ranking computes values only for the rows that it keeps. So these are ranked once more, only to find the gaps.
+        // The values are computed only for the rows that the ranking keeps, so they cannot move before it. The kept
+        // rows are instead ranked once more, only to find the gaps.
         if let top: OperatorKind.TopN = input.ranking, top.emitsRowNumber, top.limit > 1 {
             guard values.contains(where: { $0.columnsUsed.contains(input.types.count - 1) }) else { return nil }
             let rank = OverCall(function: .rank, arguments: [], frame: .standard, type: .bigint)
@@ -42,8 +44,8 @@ extension UnknownRows {
         return early.with(inputs: [step.with(inputs: [lower])])
     }
 
-    /// The values over a step, of which those that can fail and need nothing of the step are computed on its input.
-    /// nil if there are none.
+    /// Returns the projection of `values` over `step`, changed so that those values which can fail and read only the
+    /// step's input columns are computed before the step. Returns nil if there are no such values.
     private static func computingFirst(_ values: [Expression], before step: Plan, over source: Plan) -> Plan? {
         let width: Int = source.types.count
         let early: [Expression] = values.failing.filter { $0.columnsUsed.allSatisfy { $0 < width } }

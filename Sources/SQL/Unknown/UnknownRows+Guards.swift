@@ -1,12 +1,14 @@
 internal import Dataflow
 
-/// Adds the steps to a view's plan that hold back the results which an unknown row could still refute or change. A row
-/// is *unknown* if it has failed, or if it waits for the answer of a recorded function. A plan with these steps is
-/// called *guarded*.
+/// A view must not show a wrong result, such as a sum that lacks a row, just because a row is *unknown*: the row has
+/// failed, as by a division by zero, or it waits for the answer of a recorded function, which is a call of an external
+/// model or service. This file adds the steps to a view's plan, mostly anti joins, that hold back the results of joins,
+/// aggregates and windows which an unknown row could still change. A plan with these steps is called *guarded*. A
+/// ``Part`` is a sub-plan that yields unknown rows.
 ///
-/// Some results depend on each row that waits for an answer, such as a total, or groups by an answer. These are
-/// *running results*: they go on over the rows that have answers, and only conditions on them wait. No result goes on
-/// without a row that has failed.
+/// There is one exception. Some results depend on every waiting row, such as a grand total, or groups by the answer.
+/// These *running results* are shown over the rows that have their answers, and only conditions on them wait. The
+/// exception never applies to failed rows.
 extension UnknownRows {
     /// While `rows` has any, these columns have running results.
     private typealias Uncertainty = (rows: Plan, columns: Set<Int>)
@@ -18,8 +20,8 @@ extension UnknownRows {
         return rows
     }
 
-    /// - Parameter shown: the columns that are read behind it; nil for all.
-    /// - Parameter test: the condition that follows it.
+    /// - Parameter shown: the plan's columns that later steps read; nil for all.
+    /// - Parameter test: the condition of the filter that directly follows the plan, if there is one.
     private func guarded(_ plan: Plan, shown: Set<Int>?, test: Expression?) throws(Failure) -> Plan {
         guard plan.mayWait || plan.mayFail else { return plan }
         let inputs: [Plan] =
@@ -82,7 +84,8 @@ extension UnknownRows {
         return rows
     }
 
-    /// Only rows without a partner are held back. So each side gets a mark, which is NULL where that side is missing.
+    /// Guards an outer join. Only rows without a partner are held back, because an unknown row might be their partner.
+    /// To recognise them, each side gets an extra column, a mark, which is NULL where that side is missing.
     private func outer(_ result: Plan, _ left: Plan, _ right: Plan, _ join: Plan.Join) throws(Failure) -> Plan {
         guard case .join(let first, let second, let written) = result else { return result }
         let width: Int = left.types.count

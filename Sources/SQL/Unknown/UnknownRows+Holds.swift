@@ -1,8 +1,11 @@
 internal import Dataflow
 
-/// Decides whether a failed row must hold back a whole view or sink. ``UnknownRows`` normally holds back only the
-/// results that the row could change. Where the plan cannot tell which results these are, this fallback lets the row's
-/// dead letter hold all of them.
+/// When a row fails in a view, as by a division by zero, it is set aside as a *dead letter*, and ``UnknownRows``
+/// normally holds back only the results that the row could change, such as the sum of its group. In some plans, such as
+/// a recursive query, it cannot tell which results these are.
+///
+/// This file decides on the fallback for such plans, a ``FailureHold``: the whole view or sink is held back for as long
+/// as such dead letters exist.
 extension UnknownRows {
     /// The hold that a plan needs. Call it after ``knownRows(of:)``, which finds the steps that cannot hold back single results.
     func failureHold(of plan: Plan) -> FailureHold? {

@@ -1,7 +1,12 @@
 internal import Dataflow
 
-/// Follows unknown rows, which have failed or wait for an answer, through joins. It finds the joined rows that they
-/// could still produce, so that ``UnknownRows`` can hold back the results that depend on these.
+/// A row of a view is *unknown* if it has failed, as by a division by zero, or if it waits for the answer of an
+/// external call. If an order is unknown, so are the rows that a join of orders and customers would have made of it,
+/// and ``UnknownRows`` must hold back the later results that depend on those rows.
+///
+/// This file follows unknown rows through joins. They are described by ``Part``s: sub-plans that yield the unknown rows
+/// with those columns that are known. From the parts of a join's inputs, and from the pairs on which the join's
+/// condition itself fails or waits, it builds the parts of the join's output.
 extension UnknownRows {
     /// Rows of a join's right side that may still match, and how.
     struct Match {

@@ -1,9 +1,14 @@
 internal import Dataflow
 
-/// One way in which ``UnknownRows`` finds the results that a failed row could change, in order to hold them back. The
-/// failed rows pass through a step beside the good ones, with a *mark*: a last column that is true for them. The step
-/// then tells which of its results they have touched. Unlike a join after the step, this keeps no second copy of the
-/// step's rows.
+/// When a row fails in a view, as by a division by zero, ``UnknownRows`` holds back the results that the row could
+/// change, such as the sum of its group. It could find them by joining a step's results with the failed rows, but that
+/// join would store a second copy of the results.
+///
+/// This file has the cheaper way, for aggregates, window functions, sessions and `FOR SYSTEM_TIME AS OF` joins. The
+/// failed rows, given as sub-plans called ``Part``s, pass through the step beside the good rows, with a *mark*: a last
+/// column that is true for them. An aggregate, for example, counts the marks of each group, and groups with a mark are
+/// filtered out. The file also checks that such a rewrite keeps the rows' *promises*: that they stay append-only, and
+/// that their windows still close.
 extension UnknownRows {
     /// The rows together with those of the parts, and the mark.
     func marked(_ rows: Plan, with parts: [Part]) throws(Failure) -> Plan {
@@ -33,8 +38,9 @@ extension UnknownRows {
         return isKept && (after.isAppendOnly || !before.isAppendOnly) ? guarded : nil
     }
 
-    /// The rows without a partner in the part. If that would break a promise of the rows, it gives all of them, and the
-    /// view needs a hold.
+    /// Returns the rows that have no partner among the part's rows. If removing the others would stop the rows from
+    /// being append-only or their windows from closing, it returns all rows, and notes that a failure must hold back
+    /// the whole view.
     func without(_ part: Part, on join: Plan.Join, _ rows: Plan) throws(Failure) -> Plan {
         guard part.hasFailed else { return rows.joined(.anti, part.rows, join) }
         var own: Plan.Join = join
@@ -193,7 +199,7 @@ extension OperatorKind.Over {
         var frames: [WindowFrame] = known.isSuperset(of: orderBy.map(\.column)) ? own.calls.map(\.rowsRead) : [.whole]
         let ties: [SortKey] = tieBy ?? (0..<width).map { SortKey(column: $0, descending: false, nullsFirst: false) }
         let counting: [Int] = frames.indices.filter { frames[$0].unit == .rows && frames[$0] != .whole }
-        // A marked row whose place among its peers is not known may be before or behind each of them.
+        // A marked row whose position among its peers is not known may be before or behind each of them.
         if !counting.isEmpty, !known.isSuperset(of: ties.map(\.column)) {
             if counting.allSatisfy({ frames[$0].end == .currentRow }) {
                 own.tieBy = [SortKey(column: width, descending: false, nullsFirst: false)] + ties

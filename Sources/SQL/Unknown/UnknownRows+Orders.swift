@@ -1,8 +1,12 @@
 internal import Dataflow
 
-// Holds back the results of rankings, window functions, sessions and ASOF joins that an unknown row could change. A row
-// is unknown if it has failed, or waits for the answer of a recorded function (see `UnknownRows`). In these steps, a
-// missing row also makes the results of its neighbours wrong.
+// Holds back the results of rankings, window functions, sessions and ASOF joins that an *unknown* row could change. A
+// row is unknown if it has failed, as by a division by zero, or if it waits for the answer of an external call (see
+// `UnknownRows`). In these steps, a missing row also makes its neighbours wrong: if the best score is missing, every
+// other rank is off by one.
+//
+// `OrderedStep` describes which neighbours a row can affect. The extension of `UnknownRows` joins the step's results
+// with the unknown rows, which sub-plans called parts yield, to remove the affected results.
 
 /// A step in which a row changes others of its partition: a ranking, a window function, sessions, or an ASOF join.
 struct OrderedStep {
@@ -101,8 +105,9 @@ extension Plan {
 }
 
 extension UnknownRows {
-    /// To keep the rows that failed ones cannot push out, a ranking must number its rows. Each change then costs as much as
-    /// its limit. A longer ranking holds back all rows behind a failed one instead.
+    /// The largest top-n that is guarded precisely. To keep the rows that failed rows cannot push out, a ranking must
+    /// number its rows, and each change then costs work in proportion to the ranking's limit. A longer ranking holds
+    /// back all rows behind a failed one instead.
     private static let numberedLimitMax: Int = 100
 
     /// Returns the rows of an ``OrderedStep`` that an unknown row may change.
@@ -166,7 +171,7 @@ extension UnknownRows {
         return marked
     }
 
-    /// The failed rows that may come to the step, with one part for each set of columns that tells their place.
+    /// The failed rows that may reach the step, with one part for each combination of known partition and time columns.
     private func failedParts(_ step: OrderedStep) throws(Failure) -> [Part] {
         try parts(of: step.input).failed(knowing: step.keys.map(\.input) + [step.asOf?.rightTime].compactMap(\.self))
     }
@@ -179,7 +184,8 @@ extension UnknownRows {
         return try step.join(rows.columns, part, isTimed: isTimed)
     }
 
-    /// A row stays in a ranking as long as the rows that may come before it leave it a place.
+    /// Keeps each row of a top-n that would stay within the limit even if all unknown rows that may rank before it
+    /// arrived.
     private func keepingPlaces(_ result: Plan, _ ranking: OperatorKind.TopN, _ step: OrderedStep, _ part: Part)
         throws(Failure) -> Plan
     {

@@ -1,8 +1,12 @@
 internal import Dataflow
 
-// Describes rows that are missing from a step of a view because they have failed or wait for an answer. A `Part` is a
-// plan that yields such rows with the columns that are known of them. `UnknownRows` passes parts up through the plan to
-// find the results that must be held back.
+// A row can be missing from a step of a view because an expression has failed on it, or because it waits for the answer
+// of a recorded function, which is a call of an external model or service. Much is still known about such a row: if
+// `price / quantity` fails, the row's customer is known, so only that customer's total is in doubt.
+//
+// A `Part` describes such rows: it has a plan that yields them, and says which of their columns are known.
+// `UnknownRows` passes parts up through the view's plan to find the results that must be held back. This file has the
+// operations for that, which filter, project, pad and merge parts.
 
 extension UnknownRows {
     /// Rows that may still come. Columns that are not `known` may have any value.
@@ -36,7 +40,8 @@ extension UnknownRows {
             self.hasFailed = hasFailed
         }
 
-        /// Other rows that begin with the same columns, and also know those in `added`.
+        /// Returns a part like this one for other rows, which begin with the same columns. The columns in `added`
+        /// become known too.
         func with(rows: Plan, knowing added: some Sequence<Int> = [Int]()) -> Part {
             var other: Part = self
             other.rows = rows

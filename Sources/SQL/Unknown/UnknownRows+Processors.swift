@@ -1,7 +1,11 @@
 internal import Dataflow
 
-/// Handles failed rows for processors and patterns, which keep a state for each key. After a row of a key has failed,
-/// the key's state is unknown. So the processor gives no more rows for that key, instead of wrong ones.
+/// A *processor* is a user's function that keeps a state for each key, and MATCH_RECOGNIZE runs in the same way. If a
+/// row fails, as by a division by zero, in or before such a step, the state of the row's key can no longer be trusted.
+/// So the step should give no more rows for that key, instead of wrong ones.
+///
+/// This part of ``UnknownRows`` rewrites a view's plan accordingly. It tells each processor to stop a key at its first
+/// failure, and feeds it the rows that have failed in earlier steps, flagged by an extra boolean column (the *mark*).
 extension UnknownRows {
     /// The same plan, in which each processor stops a key at its first failure.
     func stoppingFailedKeys(_ plan: Plan) -> Plan {

@@ -1,10 +1,12 @@
 internal import Dataflow
 
-/// Rewrites a view's optimised plan so that the view shows no result which a missing row could make wrong, such as a
-/// sum that lacks a row.
+/// A view keeps running when one of its rows fails, as by a division by zero, or waits for the answer of a *recorded
+/// function*, which is a call of an external model or service. Such a row is called *unknown*. Simply leaving it out
+/// would make other results wrong, such as the sum of its group.
 ///
-/// A row is *unknown* if it has failed, or if it lacks the answer of a recorded function. This type finds the unknown
-/// rows at each step, as ``Part``s, and ``knownRows(of:)`` holds back the results that they could change. See
+/// This type rewrites a view's optimised plan so that the view holds back those results. For each step, this file
+/// builds ``Part``s: sub-plans that yield the step's unknown rows, with the columns that are known of them.
+/// ``knownRows(of:)``, the entry point, then adds the steps that remove the results which these rows could change. See
 /// `docs/decisions/0117-failed-rows.md`.
 struct UnknownRows {
     /// The findings that all copies of an ``UnknownRows`` share.
@@ -144,7 +146,8 @@ struct UnknownRows {
         let types: [DataType] = plan.types
         switch plan {
         case .leaf:
-            // An earlier release may have given a column of that view another type than the statement gets today.
+            // An older version of Dataprism may have given a column of that view another type than the statement gets
+            // today.
             return try (definition(of: plan).map(foreign.parts) ?? []).map { part in
                 let columns: [Expression] = part.rows.columns
                 guard columns.map(\.type) != types else { return part }

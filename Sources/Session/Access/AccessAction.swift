@@ -4,8 +4,10 @@ internal import Log
 package import SQL
 internal import Synchronization
 
-// The code that the statements about roles and rights share, such as GRANT and CREATE ROLE. It checks the client's
-// rights, stores the change in the control log and audits it, and has a few helpers for parsing.
+// The code that the statements about roles and rights share, such as GRANT and CREATE ROLE. Such a statement runs as an
+// `Action`, and calls `change` with the operations that it wants. That checks the client's rights, stores the change in
+// the control log (the log of definitions and rights that all nodes read), and writes an audit entry. A few helpers for
+// parsing these statements follow.
 
 extension Action.Context {
     /// The roles and rights, as far as this node has read them from the control log.

@@ -2,8 +2,9 @@ package import Coordination
 package import Dataflow
 package import SQL
 
-// Decides which rights a client needs to change the options of a source or a sink. A connector's "reach" is the files,
-// secrets and servers that its options name.
+// Decides which rights a client needs to change the options of a source or a sink. Owning the relation is not enough: a
+// changed option, such as the host, could send a stored password to another server. So the client also needs rights on
+// the connector's *reach*, which is the files, secrets and servers that the new options name.
 
 extension Caller {
     /// The options that change nothing about how a table uses its files, secrets and servers.

@@ -4,7 +4,9 @@ package import Coordination
 package import Dataflow
 internal import Log
 
-/// Checks what a client may do, and writes the audit log of what the client does.
+/// Stands for the client on whose behalf a session or a request acts. It checks what that client may do, and writes the
+/// audit log of what the client does. The extensions at the end hide from a catalog and from a result what the client
+/// may not see.
 ///
 /// Rights can change while a session is open, so code asks ``rights()`` before each operation instead of keeping the
 /// answer. Throughout this module, rights that are nil mean that nothing restricts the client: it is the node itself or

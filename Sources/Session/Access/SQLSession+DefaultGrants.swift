@@ -3,12 +3,16 @@ internal import Dataflow
 internal import Log
 internal import SQL
 
-// Makes `ALTER DEFAULT PRIVILEGES` apply to the objects that the same transaction creates later. At COMMIT, the control
-// log gives new objects the defaults that were committed before, and only then applies the transaction's grants. So the
-// session adds grants and revocations that make up the difference.
+// Makes `ALTER DEFAULT PRIVILEGES` apply to the objects that the same transaction creates later, as in `BEGIN; ALTER
+// DEFAULT PRIVILEGES …; CREATE TABLE t …; COMMIT`.
+//
+// That does not happen by itself. At COMMIT, new objects get the default privileges that were committed before, and
+// only then are the transaction's changes of rights applied. So the session adds explicit grants and revocations to the
+// transaction that make up the difference.
 
 extension SQLSession {
-    /// Holds the grants and revocations by which a statement's new objects get the defaults of its transaction instead.
+    /// Adds to the transaction the grants and revocations that give a statement's new objects the transaction's default
+    /// privileges instead of the committed ones.
     ///
     /// - Parameter catalog: the catalog before the statement.
     func holdDefaultGrants(onNewObjectsOf operations: [CatalogOperation], _ catalog: Catalog, in open: Transaction) {

@@ -7,8 +7,8 @@ package import Synchronization
 // GRANT and REVOKE inside a transaction. They are checked at once, but take effect at COMMIT: after the transaction's
 // change of the catalog, and before its rows are written.
 
-/// Captures the operations that a GRANT or a REVOKE would make, so that its transaction or release can apply them
-/// later.
+/// Captures the operations that a GRANT or a REVOKE would make, so that they can be applied later: when its transaction
+/// commits, or when its release, a deployed change of the pipeline's SQL, takes effect.
 package final class HeldGrant: Sendable {
     package let change: Mutex<(operations: [AccessOperation], needs: [Demand])> = Mutex(([], []))
     /// In a release, the rights of all roles as the release's earlier statements have left them.

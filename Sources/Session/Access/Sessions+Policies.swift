@@ -3,8 +3,12 @@ internal import Dataflow
 internal import Log
 internal import SQL
 
-// Closes two ways in which row policies could leak hidden rows: a policy that reads a stale table, which may lack a
-// revocation, and an error message that quotes a row which a policy hides.
+// Closes two ways in which row-level security policies could leak hidden rows.
+//
+// First, a policy may look up who has access in another table, such as a list of members that is copied from
+// PostgreSQL. While that table is loading or has stopped, it may still list a user who has lost access, so the read is
+// refused. Second, an error message such as that of a failed cast may quote a row that a policy hides, so the message
+// is replaced.
 
 extension Sessions {
     /// Refuses to read a relation that still gets rows while its policy reads a table that is loading or has stopped.

@@ -3,8 +3,10 @@ package import Coordination
 internal import Dataflow
 internal import SQL
 
-// Keeps a sink within the row policies of its owner. A sink's plan contains these policies, so a job on the driver
-// plans the sink again when they change.
+// A sink must export only the rows that its owner, the user who has created it, may read under row-level security. The
+// policies' conditions are compiled into the sink's plan, so that plan is out of date when a policy or the owner's
+// roles change. This file is the background job that then plans the sink again and replaces it. The job runs on one
+// node of the cluster, the driver.
 
 extension Sessions {
     /// Plans a sink anew if other row policies hold for its owner than those that it was planned with. The sink pauses

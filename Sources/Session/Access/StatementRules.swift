@@ -172,8 +172,9 @@ extension Caller {
                 hint: "Give the table another one with topic = '…'."), rights, "create \(deployment.relation.name)")
     }
 
-    /// Returns the rights that an expectation needs if it excludes or holds rows, because it then changes what others
-    /// read. A target that the catalog lacks comes with the same release.
+    /// Returns the rights that an expectation, a rule about data quality, needs if it excludes or holds back rows,
+    /// because it then changes what others read. A target that the catalog lacks is created by the same change, and
+    /// needs no check.
     package static func sway(of deployment: Deployment, _ catalog: Catalog) -> [Demand] {
         guard let own: Expectation = deployment.relation.expectation, own.action != .count else { return [] }
         return own.targets.filter { catalog[$0] != nil }.map(Demand.own)
@@ -212,8 +213,8 @@ extension Caller {
 }
 
 extension [CatalogOperation] {
-    /// If these operations are a release, returns the schemas that hold its inactive versions. Nobody owns those
-    /// schemas.
+    /// If these operations are a release (a deployed change of the pipeline's SQL), returns the schemas that hold its
+    /// inactive versions, which serve no queries. Nobody owns those schemas.
     fileprivate func schemasOfRelease(_ catalog: Catalog) -> Set<String> {
         guard contains(where: { if case .job(.release) = $0 { true } else { false } }) else { return [] }
         var all: Catalog = catalog

@@ -2,11 +2,13 @@ internal import Coordination
 internal import Dataflow
 internal import SQL
 
-/// Finds the definitions that one change of the catalog alters, for the history.
+/// Dataprism keeps a history of its definitions, so that users can see with `SHOW CHANGES` who has changed which SQL.
+/// For one change of the catalog, this type finds the relations, schemas, connections and row policies whose
+/// definitions differ afterwards.
 ///
-/// It prints each object that the change touches as SQL, before and after, and compares the texts. So statements,
-/// releases and the node's own work all get the same kind of history, and a new version with the same SQL gets no
-/// entry.
+/// It prints each object that the change touches as SQL, before and after, and compares the texts. So single
+/// statements, deployments of a whole pipeline and the node's own work all get the same kind of history, and a new
+/// version with the same SQL gets no entry.
 struct ChangedDefinitions {
     private let operations: [CatalogOperation]
     private let before: Catalog

@@ -34,7 +34,7 @@ extension SessionBackend {
         }
     }
 
-    /// The release that these operations switch or roll back.
+    /// The release (a deployed change of the pipeline's SQL) that these operations put into service or roll back.
     private static func release(exchangedBy operations: [CatalogOperation], _ before: Catalog) -> Release? {
         for case .job(.release(let release)) in operations.reversed()
         where [.switched, .rolledBack].contains(release.state)
@@ -57,7 +57,8 @@ extension SessionBackend {
         if release?.state == .rolledBack { cause = .rollback }
         switch caller.client.identity {
         case .node:
-            // The driver finishes a release that a user has begun.
+            // The node itself, in a background job, finishes a release that a user has begun. The history names that
+            // user.
             guard let begun: Release.Act = release?.staged else {
                 cause = .automatic
                 break

@@ -1,7 +1,9 @@
 package import Log
 
-/// The updates that one epoch brings for the subscriptions of one client. Once the client has applied them, all its
-/// subscriptions show the rows of that epoch.
+/// A client that subscribes to queries is sent the changes of their results. This is the unit in which it gets them:
+/// the updates of all its subscriptions for one *epoch*, a numbered step of the whole pipeline. Once the client has
+/// applied a batch, all its subscriptions show the rows of the same epoch. Each protocol takes batches from the
+/// client's ``LiveGroup`` and encodes them.
 package struct LiveBatch: Sendable {
     package let epoch: Epoch
     /// The positions of other systems that the epoch covers, as far as the client may know them.
@@ -22,7 +24,7 @@ package struct LiveUpdate: Sendable {
     package let isReset: Bool
     /// Whether the query reads a table that is loading or has stopped. Each change of this brings an update.
     package let isStale: Bool
-    /// Resumes the subscription behind these changes.
+    /// The token with which the client can resume the subscription after these changes, as after a lost connection.
     package let token: String
     package let changes: LiveChanges
 }

@@ -2,8 +2,12 @@ internal import Coordination
 package import Dataflow
 internal import Synchronization
 
-/// A change of the rows of a live query. All subscribers of the query share this object and its encoded bytes, so the
-/// work does not grow with the number of subscribers.
+/// A change of the result of a live query, which is a query that clients have subscribed to: the rows that have left
+/// and entered it, and for an ordered query their positions. The type computes such a change by comparing two results,
+/// and merges consecutive changes for a client that has fallen behind.
+///
+/// All subscribers of the query share this object and its encoded bytes, so the work does not grow with the number of
+/// subscribers.
 package final class LiveChanges: Sendable {
     /// The positions at which rows leave and enter an ordered query's result. Apply the removals first.
     package struct Order: Sendable {

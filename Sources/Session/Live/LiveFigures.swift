@@ -1,7 +1,8 @@
 package import Dataflow
 package import Log
 
-/// The gauges and counters of a node's live queries, which the node reports as metrics.
+/// The gauges and counters of a node's live queries, the queries whose changes clients have subscribed to. The node
+/// reports them as metrics. The rest of the file collects them, and a summary of the subscribers of each relation.
 package struct LiveFigures: Sendable {
     package internal(set) var subscribers: Int = 0
     /// The distinct queries that the subscribers follow.
@@ -13,7 +14,7 @@ package struct LiveFigures: Sendable {
     var groupsMade: Int = 0
 }
 
-/// The subscribers that read one relation on this node, as operators see them.
+/// A summary of the subscribers that read one relation on this node, for the people who operate it.
 package struct SubscriptionLine: Sendable {
     package let view: RelationID
     package internal(set) var subscribers: Int = 0

@@ -1,8 +1,10 @@
 package import Coordination
 package import Dataflow
 
-/// The subscriptions of one client, whatever its protocol. Their changes are delivered together, in one ``LiveBatch``
-/// for each epoch.
+/// A client can subscribe to several queries over one connection, and is then sent the changes of their results. This
+/// is the handle with which a protocol's code adds and removes the subscriptions of one client, and takes their
+/// changes. The changes are delivered together, in one ``LiveBatch`` for each epoch (a numbered step of the pipeline),
+/// so that the client's results stay consistent with each other.
 ///
 /// The group follows changes of the client's rights. It ends when the log-in expires or is revoked, when it is closed,
 /// or when the last reference to it is released.

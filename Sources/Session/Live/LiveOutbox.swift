@@ -3,8 +3,12 @@ internal import Dataflow
 internal import Log
 internal import Synchronization
 
-/// Holds the batches that one client has not taken yet. If the client falls behind, the batches are merged into their
-/// net change, so that a slow client holds less memory.
+/// The queue between a node's live queries and one subscribed client. ``LiveQueries`` adds a batch whenever the results
+/// of the client's subscriptions change, and the client's connection takes the batches as fast as it can send them.
+///
+/// If the client falls behind, the waiting batches are merged into their net change, so that a slow client holds less
+/// memory. A subscription whose merged changes still exceed its budget of bytes is ended with an error. The queue also
+/// maps the client's subscription ids to serial numbers, so that an ended subscription gets no more updates.
 final class LiveOutbox: Sendable {
     /// An update of a subscription, or its end. The subscription is identified by a number that is unique on the node.
     struct QueuedItem: Sendable {

@@ -4,11 +4,15 @@ internal import Dataflow
 internal import Log
 internal import SQL
 
-// Begins and ends subscriptions to live queries. Subscribers with the same plan share one `SharedQuery`, so a new
-// subscriber joins that query, or starts it if it is the first. The query is stopped when its last subscriber has left.
+// Begins and ends subscriptions, by which clients are sent the changes of a query's result. Subscribers with the same
+// plan share one `SharedQuery`. So a new subscriber's query is first bound under the client's rights, and the
+// subscriber then *joins* the shared query with that plan, or starts it if there is none. A shared query is *retired*,
+// which stops it, when its last subscriber has left or when it can no longer be kept up to date.
+//
+// At the end of the file, `catchUp` lets a client wait until its subscriptions show certain writes.
 
 extension LiveQueries {
-    /// A subscription's query, with the rights and definitions of a step.
+    /// A subscription's query, planned under the rights and definitions that hold at one epoch.
     struct Binding {
         let key: SharedQuery.QueryKey
         let prepared: PreparedQuery
@@ -243,7 +247,7 @@ extension LiveQueries {
 
     /// Stops keeping a query up to date. Its subscribers move to a new one, or fail if that fails too.
     ///
-    /// - Parameter error: nil if the query only cannot tell its changes.
+    /// - Parameter error: nil if the query has not failed, but its changes can no longer be worked out.
     func retire(_ query: SharedQuery, after error: SessionError? = nil) {
         guard !query.isRetired else { return }
         let last: LiveBaseline? = baseline(of: query)

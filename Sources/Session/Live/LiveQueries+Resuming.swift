@@ -2,10 +2,14 @@ internal import Coordination
 internal import Dataflow
 internal import Log
 
-// Works out the first update of a subscription: all rows, or only the changes that a reconnecting client has missed
-// since its token. None of this replays a relation.
-// The token has a checksum of the client's rows, which tells whether the former rows that the node has found or worked
-// out are those that the client has. So the changes never show a row that the client has not had and may not read now.
+// Works out the first update of a subscription to a query. A new client gets all rows. A client that has lost its
+// connection sends the *token* of the last update that it received, and should get only the changes that it has missed.
+// The node looks for these in the recent changes and results that it still has, and does not compute a relation again
+// from the log for them. If it finds none, the client gets all rows again, or an error.
+//
+// The token has a checksum of the client's rows. With it, the node verifies that the former rows which it has found or
+// worked out are really the client's. So the changes never reveal a row that the client has not had and may not read
+// now. A *baseline* is the query's result at the epoch at which the subscriber joins.
 
 extension LiveQueries {
     static let beginAgain: String = "Subscribe without a token to begin with all rows."
@@ -118,7 +122,8 @@ extension LiveQueries {
         }
     }
 
-    /// How the relation of a query that goes row by row has changed since a token. nil if that is not known.
+    /// For a query that is applied to the changes of one relation row by row, returns how that relation has changed
+    /// since the token. Returns nil if that is not known.
     private func changes(since token: LiveToken, upTo start: LiveBaseline, mayReadPast: Bool) async -> [Delta]? {
         let now: LogPosition = start.query.logPosition(at: start.step)
         guard let id: RelationID = start.query.rowByRow?.relation, let relation: FollowedRelation = followed[id],

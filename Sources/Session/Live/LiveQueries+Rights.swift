@@ -3,10 +3,14 @@ internal import Coordination
 internal import Dataflow
 internal import Log
 
-// Keeps running subscriptions within the client's present rights and the present definitions.
-// A subscription that a change may concern is frozen: it gets no further updates, and its rows at that moment are its
-// "baseline". Its query is then bound anew. If that gives another query, the subscription moves there, and gets the
-// difference between the baseline and the new query's rows.
+// A subscription to a query can run for days, while the client's rights are revoked, a row policy changes, or a view is
+// replaced. This file notices such changes and keeps each subscription in line with them. It also ends the
+// subscriptions of a client whose log-in has expired.
+//
+// A subscription that a change may concern is *frozen*: it gets no further updates, and its rows at that moment are its
+// *baseline*. Its query is then bound anew, which is called a *review*. If the plan is the same, the subscription goes
+// on. Otherwise it *moves* to the shared query of the new plan, and gets the difference between the baseline and that
+// query's rows.
 
 extension LiveQueries {
     /// The group of an outbox, which is made if there is none.
@@ -88,8 +92,8 @@ extension LiveQueries {
         }
     }
 
-    /// Outdates the subscriptions under policies when a relation that they read stops, or goes on while another stays
-    /// stopped.
+    /// When the set of stopped relations changes, has the subscriptions bound anew that read such a relation under row
+    /// policies. A policy must not decide by a table that is stale.
     func checkPolicyInputs(stopped now: Set<RelationID>) {
         guard exchange(&stopped, with: now) != now, !now.isEmpty else { return }
         outdate(

@@ -3,8 +3,11 @@ internal import Coordination
 internal import Dataflow
 internal import Log
 
-// Runs the subscribed queries whose inputs have changed, and hands the changes of their results to the clients.
-// Queries run in rounds, each of which brings some of them up to one epoch. The main loop waits only for a quick round
+// Runs the subscribed queries whose inputs have changed, and hands the changes of their results to the clients, in one
+// batch for each client.
+//
+// One expensive query must not delay all other subscribers. So queries run in *rounds*, each of which brings some of
+// them up to one *step*, a committed epoch of the pipeline. The main loop of `LiveQueries` waits only for a quick round
 // of the cheapest queries. The others run in slow rounds beside it, one for each order of magnitude of their cost, and
 // each slow round then rests for as long as it took. So an expensive query skips epochs, and delays only queries that
 // are about as expensive.
@@ -25,7 +28,7 @@ extension LiveQueries {
     /// The result of one run of a shared query.
     struct RunOutcome: Sendable {
         var content: SharedQuery.QueryContent
-        /// The query's new probes, or nil if they have not changed.
+        /// The new descriptions (probes) of the rows that the query has read, or nil if they have not changed.
         var probes: [ShardProbe]?
         var changes: LiveChanges?
         /// Whether the sub-queries of a query that goes row by row have other results now.
@@ -122,7 +125,8 @@ extension LiveQueries {
         _ sessions: Sessions
     ) async throws(SessionError) -> RunOutcome {
         let memory: MemoryBudget = sessions.runtime.memory
-        // No row of the epoch was written after this time. A tick for each query would burden the log.
+        // The wall clock serves as `now()`, because no row of the epoch was written after this time. Advancing the
+        // log's own clock for each query would burden the log.
         let clock: Int64 = WallClock.microseconds
         var rowByRow: RowByRowQuery?
         var before: ResultRows?

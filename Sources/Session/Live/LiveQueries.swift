@@ -3,7 +3,9 @@ internal import Coordination
 internal import Dataflow
 internal import Log
 
-/// Keeps the results of all subscribed queries of a node current, without running every query again at every epoch.
+/// Clients can subscribe to a query, and are then sent the changes of its result. This actor keeps the results of all
+/// subscribed queries of a node current, without running every query again at every *epoch*, which is one numbered step
+/// of the pipeline.
 ///
 /// A client's subscriptions form a ``LiveGroup``. Subscriptions that must have equal rows share one ``SharedQuery``,
 /// which runs once for all of them. A run of a query leaves probes, which describe the rows that it has read.
@@ -38,7 +40,7 @@ actor LiveQueries {
     var slots: [[ObjectIdentifier: SubscriberGroup]] = Array(repeating: [:], count: LiveQueries.beatSeconds)
     var queries: [SharedQuery.QueryKey: SharedQuery] = [:]
     var followed: [RelationID: FollowedRelation] = [:]
-    /// The queries that have a backlog, and that no round has taken.
+    /// The queries that have changes to catch up with, and whose runs have not been scheduled yet.
     var due: [ObjectIdentifier: SharedQuery] = [:]
     /// The queries whose rows can change without any write, each with the seconds between its runs.
     var timed: [ObjectIdentifier: (query: SharedQuery, seconds: Int)] = [:]
@@ -176,7 +178,8 @@ actor LiveQueries {
     func note(_ rows: Delta?, of id: RelationID?, for query: SharedQuery, since last: LiveStep) {
         guard !query.isRunning, !query.isRetired else { return }
         let isOwnRelation: Bool = id != nil && query.rowByRow?.relation == id
-        // While an expectation holds the relation, its changes are skipped. They arrive when the hold ends.
+        // While a violated data-quality rule (an expectation) holds the relation at an earlier epoch, its changes are
+        // skipped. They arrive when the hold ends.
         if isOwnRelation, query.hold(at: last) != nil { return }
         if query.backlog == nil {
             query.backlog = SharedQuery.Backlog(since: last)

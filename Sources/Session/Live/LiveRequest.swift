@@ -1,7 +1,9 @@
 package import Dataflow
 package import SQL
 
-/// Describes a subscription that a client asks for: what to follow, and with which options.
+/// A client can subscribe to a relation or a query, and is then sent the changes of its rows. This type describes such
+/// a request, whatever its protocol: what to follow, whether to begin with all rows or to resume after a lost
+/// connection, and how many bytes may wait for the client. ``LiveGroup`` and ``Subscription`` take it.
 package struct LiveRequest: Sendable {
     package enum Subject: Sendable {
         /// The rows of a materialized view or a table with a key. `rows` may choose some of them by a key or a

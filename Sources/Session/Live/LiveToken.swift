@@ -2,7 +2,9 @@ internal import Coordination
 internal import Dataflow
 internal import Log
 
-/// The parsed form of the token with which a subscriber resumes a subscription.
+/// Each update of a subscription carries a token. A client that has lost its connection sends its last token to any
+/// node, and then gets only the changes that it has missed. This type writes and parses that token, which says at which
+/// epoch (a numbered step of the pipeline) the client's rows were, and which rows these were.
 ///
 /// The text is `PLACE~KIND~CHECKSUM~COLUMNS`, followed by a ``TokenSigner``'s signature unless the client is an
 /// administrator. For a query that is applied to changes row by row, PLACE is a token of ``ResumeTokens``; for any
@@ -10,7 +12,7 @@ internal import Log
 /// subscriber's rows, and is empty if the node has not read them. COLUMNS is a hash of the columns that the subscriber
 /// was told.
 ///
-/// Tokens of release 0.6.0 have the same first two fields, and neither the checksum nor the hash.
+/// Tokens of Dataprism 0.6.0 have the same first two fields, and neither the checksum nor the hash.
 struct LiveToken: Sendable {
     let text: String
     let epoch: Epoch

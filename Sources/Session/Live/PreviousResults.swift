@@ -6,7 +6,8 @@ struct PreviousResults {
     enum ResultKey: Hashable {
         /// The rows of a query that runs again after each change.
         case rows(query: Int, checksum: UInt64)
-        /// A query that goes row by row, as the policies and memberships of a user have made it.
+        /// A query that is applied to a relation's changes row by row, as it was planned under a user's policies and
+        /// memberships.
         case query(user: String?, relation: RelationID)
     }
 

@@ -1,8 +1,10 @@
 internal import Dataflow
 internal import Log
 
-/// Keeps a relation's changes of the last seconds. They are needed by subscribers that reconnect soon, and by runs of a
-/// query that began at an earlier epoch.
+/// Keeps the row changes of the last 30 seconds of a relation that subscribed queries read. A subscriber that
+/// reconnects soon gets from here the changes that it has missed. And after a slow run of a query, ``LiveQueries``
+/// looks here for the changes that came during the run. Changes are filed by epochs, the numbered steps of the
+/// pipeline.
 struct RecentChanges {
     /// How long changes are kept, and how long they are followed after the last subscriber has gone.
     static let time: Duration = .seconds(30)

@@ -14,7 +14,7 @@ extension LiveRequest {
         own.waitFor = nil
         own.waitsForSources = false
         own.deadline = nil
-        // A relation is named in full.
+        // The relation's name includes its schema, so the client's search path must not matter.
         if case .relation = subject { own.searchPath = [Namespace.standard] }
         return own
     }
@@ -41,7 +41,8 @@ extension SQLSession {
             return (own, subject)
         case .relation(let known, let choice):
             let catalog: Catalog = await backend.catalogForQueries()
-            // After a release, the serving version counts, unless the client has named an inactive one.
+            // If the relation was replaced by a new version, the subscription follows the version that now serves
+            // queries, unless the client has named an inactive version.
             guard let found: Relation = catalog[known.id] ?? catalog[named: known.name],
                 var relation: Relation = known.inactive == nil ? catalog[catalog.serving(for: found.id)] : found,
                 relation.hasShards

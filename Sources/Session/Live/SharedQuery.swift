@@ -4,9 +4,14 @@ internal import Dataflow
 internal import Log
 internal import SQL
 
-// The state that the actor `LiveQueries` keeps to serve subscriptions. A `Subscriber` is one subscription, and belongs
-// to its client's `SubscriberGroup`. A `Listener` connects it to a `SharedQuery`, which runs once for all subscribers
-// with the same plan. The other types describe epochs, updates and the relations that queries read.
+// A client can subscribe to a query, and is then sent the changes of its result. This file has the state that the actor
+// `LiveQueries` keeps for that.
+//
+// A `Subscriber` is one subscription, and belongs to its client's `SubscriberGroup`. A `Listener` connects it to a
+// `SharedQuery`, which runs once for all subscribers with the same plan. A `LiveStep` is an epoch, one numbered step of
+// the pipeline, that the actor has reached, and a `QueryUpdate` is the change of a query's result between two epochs. A
+// `LiveBaseline` remembers a result while a subscriber changes to another query, and a `FollowedRelation` routes a
+// relation's changes to the queries that read it.
 
 /// A committed epoch that ``LiveQueries`` has reached. The shards keep the epoch while anything refers to this object.
 final class LiveStep {
@@ -38,7 +43,7 @@ final class SharedQuery {
         let isOrdered: Bool
         /// Whether a policy hides rows from the clients, so that no error may quote a row.
         let hidesRows: Bool
-        /// The relation whose rows are followed. nil for a query's.
+        /// The relation that was subscribed to, or nil if the client has subscribed to a query.
         let subject: RelationID?
         /// The limits of time and memory under which it runs. One client's limit must not end another's subscription.
         let limits: String
@@ -82,7 +87,7 @@ final class SharedQuery {
     var content: QueryContent?
     var backlog: Backlog?
     var entries: [ProbeIndex<SharedQuery>.ListedProbe] = []
-    /// Whether a round has taken it. Changes that come meanwhile are looked at afterwards.
+    /// Whether the query's run is scheduled or under way. Changes that come meanwhile are looked at afterwards.
     var isRunning: Bool = false
     /// How long the query's last run took.
     var cost: Duration = .zero
