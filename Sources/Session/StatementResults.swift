@@ -1,6 +1,8 @@
 package import SQL
 
-/// The results of a text's statements, in order. A statement runs when its result is asked for.
+/// A client may send several SQL statements in one text, separated by semicolons. This sequence gives the client's
+/// connection their results in order. It is lazy: the session runs a statement only when the connection asks for the
+/// next result.
 package struct StatementResults: AsyncSequence, AsyncIteratorProtocol {
     let session: SQLSession
     var rest: ArraySlice<ParsedStatement>

@@ -5,8 +5,12 @@ package import Dataflow
 internal import Log
 internal import Synchronization
 
-/// Caches the statistics of the relations that plans on this node have needed lately. The statistics come from samples,
-/// so they add no cost to ingestion.
+/// To choose a good plan for a query, the planner needs statistics about tables and views: a row count and a sample of
+/// the rows. This class takes such samples when a plan needs them, so that ingestion pays nothing for statistics, and
+/// caches them for all sessions of the node.
+///
+/// The planner cannot wait for a sample. So a statement looks statistics up through a ``Use``, which notes the missing
+/// ones and can sample them afterwards.
 package final class StatisticsCache: Sendable {
     private struct Entry {
         /// The statistics, or nil if the relation could not be read.

@@ -3,8 +3,11 @@ internal import Dataflow
 internal import Glibc
 internal import Synchronization
 
-/// Streams the answer of a query that shows records of one table in the order of their arrival. The rows are produced
-/// as the client takes them, so the whole answer is never in memory.
+/// A query such as `SELECT * FROM events` may return more rows than fit into memory. If the query shows the records of
+/// one table in the order of their arrival, it needs no sorting, and this actor streams its answer: it reads the table
+/// only as fast as the client takes the rows, and applies OFFSET and LIMIT on the way.
+///
+/// The file also has a bridge with which a query's thread, which cannot `await`, waits for the next rows of a scan.
 actor TableStream {
     private var scan: TableScan?
     private let plan: QueryPlan
@@ -18,7 +21,8 @@ actor TableStream {
     /// An answer of fewer bytes is complete before its statement returns.
     private static let firstBytes: Int = 4 << 20
 
-    /// Fails if the plan does more with the fragment's rows than show them.
+    /// Returns nil if the query cannot be streamed, because the plan does more with the scanned rows than show them in
+    /// the order of their arrival.
     init?(_ scan: TableScan, then plan: QueryPlan, own: [Delta]) {
         let (fragment, table): (QueryFragment, TableSchema) = (scan.fragment, scan.schema)
         guard plan.graph.nodes.count == 1, fragment.top == nil, fragment.isAnalyzed != true,

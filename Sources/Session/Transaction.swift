@@ -6,9 +6,9 @@ internal import SQL
 /// The state of one session's transaction, from its beginning to its end.
 ///
 /// The changes that its statements make are collected in ``work``, and take effect only at COMMIT. A savepoint is a
-/// copy of ``work``, so ROLLBACK TO restores that copy. This object also holds what must last as long as the
-/// transaction: its lock for changing tables, the epoch that its queries read, and the rights that COMMIT must check
-/// again.
+/// copy of ``work``, so ROLLBACK TO restores that copy. This object also holds the state that must last as long as the
+/// transaction: its lock for changing tables, the rights that COMMIT must check again, and its pinned epoch. An epoch
+/// is one numbered step of the pipeline, and pinning it lets all queries of the transaction see the same data.
 final class Transaction {
     /// A callback that is told whether the work that it belongs to was committed.
     typealias Ending = (isolated SQLSession, _ isCommitted: Bool) -> Void
@@ -35,7 +35,7 @@ final class Transaction {
     var work: TransactionWork = TransactionWork()
     /// The lock that lets the transaction change tables, or nil until it asks for one.
     var lock: TableLock?
-    /// For each table, what has been derived from ``work`` so far.
+    /// For each table, a cache of the rows and keys that have been decoded from the records in ``work``.
     var transactionTables: [RelationID: TransactionTable] = [:]
     var reservation: MemoryBudget.Share?
     /// The transaction's value of now(), in microseconds since 1970.

@@ -3,13 +3,14 @@ internal import Dataflow
 internal import Log
 internal import SQL
 
-/// The changes that a transaction has collected: rows, definitions and grants. They take effect at COMMIT. A savepoint
-/// is a copy of this value.
+/// Nothing that a transaction does may be visible to others before COMMIT. So its statements only collect their changes
+/// in this value: written rows, changes of the catalog (such as `CREATE TABLE`), grants, and checks that are still due.
+/// COMMIT applies them, and ROLLBACK discards them. A savepoint is a copy of this value.
 struct TransactionWork {
-    /// The rows that wait for one topic.
+    /// The uncommitted rows for one topic, which is a table's part of the log.
     struct Rows {
         var records: TopicRecords = TopicRecords()
-        /// The tables that statements have named.
+        /// The tables through which statements have written these rows. Several tables can share a topic.
         var tables: Set<RelationID> = []
         /// Whether the commit must have the topic's lock.
         var needsLock: Bool = false
@@ -25,7 +26,8 @@ struct TransactionWork {
     }
 
     private(set) var operations: [CatalogOperation] = []
-    /// The statements that gave the operations. They are bound again if another change of the catalog comes first.
+    /// The statements that produced ``operations``. COMMIT binds them again if another session has changed the catalog
+    /// meanwhile.
     private(set) var definitions: [(statement: ParsedStatement, settings: SessionSettings)] = []
     /// The catalog that the transaction's statements see: the catalog at its first change, with its own changes
     /// applied.
@@ -49,7 +51,7 @@ struct TransactionWork {
     var deferredBytes: Int = 0
     /// The constraints that the transaction has added. COMMIT checks them again if rows have arrived meanwhile.
     var addedRules: [AddedRule] = []
-    /// What SET CONSTRAINTS has said, by name. nil stands for all.
+    /// Whether SET CONSTRAINTS has deferred a constraint, by the constraint's name. The key nil stands for ALL.
     var deferrals: [String?: Bool] = [:]
     /// For each table that the transaction has written, the constraints that the table had at that time.
     var rules: [RelationID: Set<TableRule>] = [:]

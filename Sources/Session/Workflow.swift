@@ -2,11 +2,13 @@ package import Coordination
 package import Dataflow
 package import SQL
 
-/// A job of several steps that survives the failure of any node, because its state is a ``JobRecord`` in the control
-/// log.
+/// Some statements start work of many steps that must be finished even if the client disconnects or a node fails. A
+/// `Workflow` is a background job for such work. It keeps its whole state in a ``JobRecord`` in the control log, the
+/// durable log of catalog changes that all nodes read.
 ///
-/// A session only writes the first record, and waits; the driver takes the steps. Each workflow has a function without
-/// side effects that says which step is due, so a new driver can continue at any step.
+/// The client's session only writes the first record, and waits. The steps are taken by the driver, the one node that
+/// leads the cluster's processing, which calls `advance` with the newest record. Each workflow derives the step that is
+/// due with a function without side effects, so another node that becomes the driver can continue at any step.
 package protocol Workflow: Job {
     associatedtype Record
 

@@ -2,9 +2,9 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-// The helpers with which the tables of `pg_catalog` and `information_schema` are declared briefly.
-// `SystemTable.catalogued` makes a table from a text that lists its columns, and `Cell` lets its rows be written as
-// plain Swift values.
+// Dataprism imitates dozens of tables of PostgreSQL's `pg_catalog` and `information_schema`, many with dozens of
+// columns. The helpers in this file keep their declarations short. `SystemTable.catalogued` makes a table from a text
+// that lists its columns, and `Cell` lets its rows be written as plain Swift values, such as `[11, "pg_catalog"]`.
 
 /// A Swift value that can be put into a column of a system table. The column decides its SQL type.
 protocol Cell: Sendable {
@@ -52,7 +52,7 @@ extension Array: Cell where Element: Cell {
     }
 }
 
-/// A value that takes time, and is made only if the query reads its column.
+/// A text that is expensive to compute, and so is computed only if the query reads its column.
 struct LateCell: Cell {
     let make: @Sendable () -> String?
 
@@ -71,7 +71,7 @@ extension ColumnSchema {
 }
 
 extension SystemTable {
-    /// The columns that need a report of all nodes.
+    /// The columns that show the sizes of relations. Computing them needs a status report from all nodes.
     private static let sizes: Set<String> = ["reltuples", "relpages", "n_live_tup"]
 
     /// Makes a relation of `pg_catalog`, or of the schema with which `name` is qualified.

@@ -3,8 +3,10 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-/// A relation of `pg_catalog`, `information_schema` or `dataprism`, whose rows are made when a query reads it. Every
-/// client may query it, so its rows must hold only what the client's rights allow.
+/// A built-in, read-only table that describes the system itself, such as `pg_catalog.pg_class`,
+/// `information_schema.tables` or `dataprism.views`. It stores nothing: it has a list of columns, and a closure that
+/// makes the rows when a query reads the table. Every client may query it, so its rows must hold only what the client's
+/// rights allow. This file also lists all such tables.
 struct SystemTable: Sendable {
     /// Makes the rows. Columns that are not `needed` may be NULL.
     typealias Rows = @Sendable (SystemContext, _ needed: Set<Int>) async throws(SessionError) -> [[Datum]]

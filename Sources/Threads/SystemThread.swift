@@ -1,6 +1,8 @@
 internal import Glibc
 
-/// A thread of the operating system, for work that blocks or does not yield.
+/// A dedicated POSIX thread. Work that blocks, or computes for long without yielding, would stall the few threads that
+/// all Swift tasks share, so such work runs on one of these instead. The thread can be joined, and is detached
+/// otherwise.
 package struct SystemThread: ~Copyable {
     private var handle: pthread_t?
 

@@ -2,11 +2,14 @@ package import Coordination
 package import Dataflow
 package import SQL
 
-/// A bound statement of Dataprism's own, such as `VERIFY`: the rights that it needs, and the code that carries it out.
+/// Besides standard SQL, Dataprism has administrative statements such as `VERIFY`, which separate features implement.
+/// An `Action` lets the session run any of them without knowing it: the action lists the rights that the client needs,
+/// and holds the code that carries the statement out.
 ///
-/// A feature's statement returns an `Action` when it is bound. The session checks ``needs`` against the client's
-/// rights, and then calls ``body`` with a ``Context``. If another change of the catalog came first, the statement is
-/// checked and run again.
+/// A feature's statement returns an `Action` when it is bound, that is, when its names are resolved in the catalog. The
+/// session checks ``needs`` against the client's rights, and then calls ``body`` with a ``Context``. An action that
+/// changes something is recorded in the audit log, and is refused inside a transaction. If another session changes the
+/// catalog first, the statement is checked and run again.
 package struct Action: StatementAction {
     /// The client, its rights and the node's services, as an action's body gets them.
     package struct Context {
@@ -14,12 +17,13 @@ package struct Action: StatementAction {
         package let caller: Caller
         /// The client's rights, or nil if nothing restricts the client.
         package let rights: Rights?
-        /// The version of the catalog that the statement was checked against. A change that names it fails with a
-        /// conflict if another came first. The statement is then checked and run again.
+        /// The version of the catalog that the statement was checked against. The action passes it along with a change
+        /// of the catalog, which fails with a conflict if the catalog has a newer version by then. The statement is
+        /// then checked and run again.
         package let version: Int64
         /// The client's connection, or nil if it has none of its own.
         package let connection: OpenSession?
-        /// Set if a change of rights must wait for COMMIT.
+        /// If this is set, a change of rights must wait for COMMIT, and is collected here instead of being carried out.
         package var held: HeldGrant?
         var runtime: NodeRuntime { sessions.runtime }
         package var backend: SessionBackend { SessionBackend(sessions, for: caller.client, on: connection) }
@@ -63,7 +67,8 @@ package struct Action: StatementAction {
         }
     }
 
-    /// Runs what a statement was bound to.
+    /// Runs the action that a statement was bound to. Unless the action is read-only or audits itself, the run is
+    /// recorded in the audit log.
     package static func run(
         _ action: any StatementAction, _ context: Context, _ catalog: Catalog, isInTransaction: Bool
     ) async throws(SessionError) -> StatementResult {

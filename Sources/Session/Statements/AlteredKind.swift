@@ -18,7 +18,7 @@ package struct AlteredKind: Sendable {
 
     private var keyword: String { isSource ? "SOURCE" : kind.rawValue }
 
-    /// The answer of the statement.
+    /// The command tag that the client gets when the statement succeeds, such as `ALTER TABLE`.
     package var tag: String { "ALTER \(keyword)" }
 
     /// The relation that the statement names. As in PostgreSQL, ALTER TABLE also takes views and sequences.

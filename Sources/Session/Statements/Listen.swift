@@ -2,8 +2,12 @@ internal import Coordination
 internal import Dataflow
 internal import SQL
 
-/// The statement `LISTEN`, which notifies the connection whenever a view has changed. It is implemented as a
-/// subscription that sends only its tokens.
+/// The statement `LISTEN name`, with which a PostgreSQL client asks to be notified whenever a materialized view or a
+/// table with a key has changed, so that the client need not poll.
+///
+/// The session subscribes to the relation's changes. For each update it sends a notification without the rows, whose
+/// payload is the update's token (its position in the stream of changes). This file also ends such subscriptions for
+/// `UNLISTEN`. A rollback undoes both statements.
 struct Listen: CustomStatement {
     static let form: String = "LISTEN name"
 

@@ -2,12 +2,16 @@ internal import Coordination
 internal import Dataflow
 internal import SQL
 
-/// A lock whose meaning the clients agree on, like PostgreSQL's advisory locks. It reuses the locks of tables, which
-/// one node, the driver, grants for the whole cluster by the names of the tables' topics. An advisory lock has a name
-/// that no topic can have, so it never collides with a table's lock.
+/// Applications call PostgreSQL's `pg_advisory_lock(42)` to exclude each other, for example so that only one process
+/// runs a migration. This type is one such advisory lock that a session holds, and the extension below takes, checks
+/// and releases these locks.
+///
+/// Advisory locks reuse the mechanism of table locks. One node, called the driver, grants those for the whole cluster,
+/// and identifies each lock by the name of the table's topic (its part of the log). An advisory lock has a name that no
+/// topic can have, so it never collides with a table's lock.
 struct AdvisoryLock {
     let tableLock: TableLock
-    /// How often the session must unlock it.
+    /// How many times the session has taken the lock at session level. It must unlock it as many times.
     var sessionCount: Int = 0
     var isOfTransaction: Bool = false
 }

@@ -1,7 +1,8 @@
 package import Dataflow
 
-/// One column of a system table. The table has a row for each `Item`, and the field computes the column's value from
-/// the item.
+/// System tables show Swift values, such as sessions or nodes, as SQL rows. A `Field` declares one column of such a
+/// table in one place: its name, its SQL type, and how to compute its value from the `Item` that a row stands for. An
+/// example is `.text("name") { $0.name }`.
 package struct Field<Item>: Sendable {
     package let column: ColumnSchema
     package let value: @Sendable (Item) -> Datum?

@@ -4,8 +4,9 @@ internal import Synchronization
 
 /// Carries out one query's calls of advisory lock functions, such as `pg_advisory_lock`.
 ///
-/// A wait for a lock may be long, and must not hold up a thread for queries. So the query only notes the first call
-/// that has no answer yet. The session carries out that call, and runs the query again.
+/// A wait for a lock may be long, and must not block one of the threads that compute queries. So the query does not
+/// carry out a call itself: it only notes the first call that has no answer yet. The session then carries out that
+/// call, stores the answer here, and runs the query again, until every call has an answer.
 package final class LockCalls: Sendable {
     package typealias Call = @Sendable (isolated SQLSession) async throws(SessionError) -> Datum
 
@@ -25,7 +26,8 @@ package final class LockCalls: Sendable {
 
     package var mayHaveLocks: Bool { hadLocks || state.withLock { !$0.answers.isEmpty || $0.waiting != nil } }
 
-    /// Returns the answer to the query's next call, or NULL if there is none yet. The run is then repeated.
+    /// Returns the stored answer to the query's next call. If that call has no answer yet, this returns NULL, and the
+    /// session repeats the query later.
     package func answer(to call: @escaping Call) throws(RowFailure) -> Datum {
         let answer: Datum? = state.withLock { state in
             guard let place: Int = state.made, place < Self.countMax else { return nil }

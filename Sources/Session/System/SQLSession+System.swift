@@ -3,13 +3,14 @@ package import Dataflow
 internal import SQL
 internal import Synchronization
 
-// Lets a query read system tables, such as those of `pg_catalog`, and call functions that look at the session. Their
-// rows and values are put into the plan before it runs. Calls of `set_config` are collected, and applied to the session
-// afterwards.
+// A query may read system tables such as `pg_catalog.pg_class`, or call functions that look at the session, such as
+// `current_setting`. The query engine knows nothing of sessions, so before such a query runs, this file fills the
+// tables' rows and the functions' values into its plan. The engine cannot change the session either, so calls of
+// `set_config` are collected during the query, and applied to the session afterwards.
 
 extension SQLSession {
-    /// Returns the plan with the system's rows and values in place of all ``SystemObjects``. It can run as long as the
-    /// lease is kept.
+    /// Returns the plan with rows and values in place of all system tables and functions. The lease keeps the plan's
+    /// system functions callable, so the caller must keep it while the plan runs.
     func filled(_ given: QueryPlan) async throws(SessionError) -> (plan: QueryPlan, lease: FunctionLease?) {
         configured = nil
         let clock: Int64? = settings.asOf == nil ? transaction?.clock : nil
@@ -19,7 +20,7 @@ extension SQLSession {
         var catalog: Catalog = withTemporary(transaction?.work.catalog ?? committed).limited(to: rights).with(
             backend.sessions.system.objects)
         if settings.isDump { catalog = catalog.dumped }
-        // The node's own schema has the name of the usual user, but is not that user's.
+        // `$user` must not find the system schema `dataprism`, although the default user has the same name.
         catalog.searchPath = settings.searchPath.compactMap { name in
             name != "$user" ? name : catalog.namespaces[settings.user]?.name
         }

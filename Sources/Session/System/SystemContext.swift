@@ -4,8 +4,10 @@ internal import Log
 package import SQL
 internal import Synchronization
 
-/// Provides the schemas `pg_catalog`, `information_schema` and `dataprism`, and the functions that look at the catalog
-/// or the session. The module `SystemTables` implements this protocol, so that `Session` need not depend on it.
+/// How a session gets the contents of the system schemas `pg_catalog`, `information_schema` and `dataprism`, and the
+/// results of functions that look at the catalog or the session. Before a query runs, the session passes its plan to
+/// `fill`, with a ``SystemContext`` that holds the session's state. The module `SystemTables` implements this protocol,
+/// so that `Session` need not depend on that module.
 package protocol SystemSchemas: Sendable {
     /// What the binder must know about the system's tables and functions.
     var objects: SystemObjects { get }
@@ -38,14 +40,14 @@ package struct SystemContext: Sendable {
     /// See ``TransactionWork/successors``.
     package var successors: [RelationID: RelationID] = [:]
     package var memo: QueryMemo = QueryMemo()
-    /// The query needs only the rows with this name. nil if it may need all.
+    /// If the query filters the system table by one name, this is that name, and other rows need not be made.
     package var onlyName: String?
 
     package func allows(_ demand: Demand) -> Bool { rights?.allows(demand, in: catalog) ?? true }
 
     package var backend: SessionBackend { session.backend }
 
-    /// A session of the node that sees what the client has written.
+    /// Opens an internal session whose queries see everything that the client has written.
     package func reader() async -> SQLSession {
         var own: SessionSettings = SessionSettings()
         (own.after, own.waitLimit) = (settings.after.merging(await session.seen), settings.waitLimit)

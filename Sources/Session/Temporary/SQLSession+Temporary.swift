@@ -4,9 +4,12 @@ internal import Dataflow
 internal import Log
 internal import SQL
 
-// Keeps the rows of a session's temporary tables, which never reach the log. A temporary table is treated like a table
-// that the open transaction has created. COMMIT gives its records to the session instead of the log, and the next
-// transaction borrows them.
+// A table made by `CREATE TEMPORARY TABLE` belongs to one session, so its rows stay in that session's memory and never
+// reach the log, the cluster's durable store. This file keeps those rows between transactions, and counts their memory.
+//
+// To reuse the ordinary code for reads and writes, a temporary table is treated like a table that the open transaction
+// has created, all of whose rows are uncommitted. COMMIT moves these rows into the session's `TemporaryStore` instead
+// of the log, and the next transaction that uses the table borrows them from there.
 
 /// What a session keeps of its temporary relations between transactions.
 struct TemporaryStore {

@@ -26,7 +26,8 @@ struct TemporaryRelations: Sendable {
         guard given.namespaces[Temporary.schema] == nil else { return given }
         var catalog: Catalog = given
         catalog.apply(.setSchema(Namespace(name: Temporary.schema, number: -1, owner: Access.everybody)))
-        // No release knows these views. So they follow the name of an input, as long as that keeps its columns.
+        // When an input is replaced by a new version, the cluster does not rebuild temporary views, which it does not
+        // know. So such a view finds the new version by the input's name, provided that the columns are the same.
         func present(_ id: RelationID) -> RelationID {
             guard !has(id), given.entry(id) == nil, let old: Relation = inputs[id],
                 let new: Relation = own[named: old.name] ?? given[named: old.name],

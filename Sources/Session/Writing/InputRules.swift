@@ -6,10 +6,13 @@ internal import Reading
 internal import SQL
 internal import Synchronization
 
-/// Checks a table's constraints on records that no SQL statement has written, such as pushed ones.
+/// Records can reach a table without an SQL statement, for example in a push (an HTTP request with records). INSERT's
+/// checks never see those records, so this type applies the table's constraints to them before they are appended to the
+/// log. `NodeRuntime.push`, below, uses it, and refuses a whole push that could break a unique or foreign key.
 ///
-/// A record that breaks a `CHECK` is appended as a ``RefusedRecord``, which becomes a dead letter. So the log alone
-/// decides which rows a table has, and a replay gives the same rows whatever constraints the table has by then.
+/// A record that breaks a `CHECK` is appended as a ``RefusedRecord``, which becomes a dead letter: it is kept with the
+/// reason, but gives no row. The verdict is thus stored in the log, and reading the log again gives the same rows,
+/// whatever constraints the table has by then.
 package struct InputRules: Sendable {
     private let table: Relation
     private let rules: [TableRule]
@@ -28,7 +31,8 @@ package struct InputRules: Sendable {
         rules.first { $0.kind == .key || deletes && $0.kind == .referenceToPrimaryKey }?.name
     }
 
-    /// The reasons why rows break a `CHECK`, by their places in the batch. Deletions break none.
+    /// Returns the reason for each row that breaks a `CHECK`, by the row's index in the batch. Deletions break no
+    /// `CHECK`.
     package func violations(in rows: Delta, clock: Int64) -> [Int: String] {
         var reasons: [Int: String] = [:]
         for (name, condition) in checks {

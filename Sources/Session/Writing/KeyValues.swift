@@ -1,8 +1,10 @@
 package import Dataflow
 internal import SQL
 
-/// A hash table of the values of one key that a writing statement has met. It records for each value whether a row has
-/// it, and collects the values that must be checked at the statement's end.
+/// A statement that writes rows must not break a unique or foreign key. For one such key, this hash table collects the
+/// distinct values that the statement meets, such as the e-mail addresses that it inserts, so that each value is
+/// checked only once at the statement's end. For `ON CONFLICT`, the table also records whether a value is absent, is
+/// present in an existing row, or was written by this statement.
 final class KeyValues {
     enum KeyStatus { case absent, present, written }
 
@@ -42,7 +44,7 @@ final class KeyValues {
         return slots
     }
 
-    /// Whether any row has another value than its partner.
+    /// Whether the key's value in any of `rows` differs from that in the row of `partners` with the same index.
     func differ(_ rows: Delta, _ partners: Delta) throws(SessionError) -> Bool {
         let own: Delta = try values(of: rows)
         let others: Delta = try values(of: partners)

@@ -4,8 +4,10 @@ internal import Glibc
 package import Log
 internal import Reading
 
-/// Encodes the rows that a statement writes as records of the log. They are the same records that a push of those rows
-/// would make.
+/// A table's data is stored in the log as encoded records, for example one JSON object for each row. This type turns
+/// the rows that an INSERT, UPDATE or DELETE writes into such records. They are the same records that a client would
+/// send for those rows over HTTP, so readers of the log treat both alike. JSON has a fast path that encodes column by
+/// column.
 package enum RecordEncoder {
     /// - Parameter written: the columns that the records have. With `deletes`, these are the key's.
     package static func records(_ rows: Delta, of table: TableSchema, written all: [Int], deletes: Bool) -> RecordSet {
@@ -132,7 +134,7 @@ package enum RecordEncoder {
             }
         }
 
-        /// Copies each field to its row's place, and moves that place on.
+        /// Copies each row's field to that row's offset in `places`, and advances the offset past the field.
         func copy(to target: UnsafeMutablePointer<UInt8>, at places: inout [Int]) {
             bytes.withUnsafeBufferPointer { buffer in
                 guard let source: UnsafePointer<UInt8> = buffer.baseAddress else { return }

@@ -49,7 +49,8 @@ struct RowRules {
         return Delta(columns: builders.map { $0.finish() }, count: rows.count)
     }
 
-    /// The table's columns for rows of the source. Those that are numbered may still have NULLs.
+    /// Computes the table's columns for rows of the source. Serial and identity columns may still have NULLs, which the
+    /// caller replaces with numbers.
     func rows(from source: Delta) throws(SessionError) -> Delta {
         var columns: [Column] = []
         for value in values { columns.append(try Self.evaluate(value, source)) }
@@ -104,7 +105,8 @@ struct RowRules {
 }
 
 extension TableKey {
-    /// The error for a row of `values` that another row has.
+    /// Returns the error for a duplicate: another row of the table already has the key that is in row `row` of
+    /// `values`.
     func duplicate(_ values: [Column], _ row: Int) -> SessionError {
         violation(
             .uniqueViolation, "duplicate key value violates unique constraint \"\(name)\"",

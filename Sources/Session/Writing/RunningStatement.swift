@@ -2,8 +2,10 @@ internal import Coordination
 internal import Dataflow
 internal import SQL
 
-/// The state that all writes of one statement share. A statement such as MERGE has several steps that write. They must
-/// all see the tables as they were when the statement began, and their keys are checked together at its end.
+/// The state of one INSERT, UPDATE, DELETE or MERGE while it runs. A single statement may write in several steps, as a
+/// MERGE does that both updates and inserts. All steps must see the tables as they were when the statement began, and
+/// unique and foreign keys are checked once, at the statement's end. So the steps share this object, which holds that
+/// starting state and collects the checks.
 package final class RunningStatement {
     typealias Removal = (key: ForeignKey, action: String?, values: [Delta])
 
@@ -12,15 +14,17 @@ package final class RunningStatement {
     let number: Int32
     /// The transaction's uncommitted rows when the statement began. It is set only for a statement of several steps.
     var before: [RelationID: UncommittedRows]?
-    /// The epoch that its steps read, if several read one relation.
+    /// The fixed state of the committed data (an epoch) that all steps read. It is set if several steps read one
+    /// relation.
     var pin: PinnedEpoch?
-    /// The rows that its steps have returned, with their places.
+    /// The rows that each finished step has returned, for later steps to read. An added last column numbers the rows.
     var given: [RelationID: [Delta]] = [:]
     /// Whether the statement is a MERGE, for which it is an error to meet a row that it has already changed.
     var isMerge: Bool = false
     /// The offsets of the rows that it has changed in tables without a key, by partition.
     var amended: [RelationID: [Int: Set<Int64>]] = [:]
-    /// The values that have left tables which foreign keys refer to.
+    /// The key values that the statement has deleted or changed and that a foreign key may refer to, each with that
+    /// foreign key's action, such as CASCADE.
     var removals: [Removal] = []
     var checks: [KeyCheck] = []
 

@@ -4,10 +4,13 @@ internal import Log
 internal import Reading
 internal import SQL
 
-/// The state of a statement while it writes rows to one table. It encodes the rows as records, and uses other threads
-/// for large amounts.
+/// The state of an INSERT, UPDATE, DELETE or COPY while it writes to one table. The session passes it the rows batch by
+/// batch. It encodes them as records for the log, on other threads if they are many, and adds the records to the open
+/// transaction. It also collects what the statement needs at its end: the row count, the rows for RETURNING, and the
+/// values of unique and foreign keys that must be checked.
 final class RunningWrite {
-    /// Rows with all columns of the table, of which the records get some.
+    /// Rows that wait to be encoded. They have all columns of the table, but only the `written` columns go into the
+    /// records.
     fileprivate struct Batch: Sendable {
         let rows: Delta
         let written: [Int]
@@ -28,7 +31,7 @@ final class RunningWrite {
         }
     }
 
-    /// Records that the table has judged.
+    /// Encoded records, with the result of checking whether the table would accept them.
     struct Encoded: Sendable {
         var records: RecordSet = RecordSet()
         /// If this is set, it is used instead of ``records``.
@@ -37,7 +40,8 @@ final class RunningWrite {
         var earliestTime: Int64?
     }
 
-    /// The extra state of a write that stands for many runs of a ``RepeatedWrite``.
+    /// The extra state of a write that executes a prepared statement for many lists of arguments at once. Each list is
+    /// one "run".
     struct Repeats {
         /// The arguments, with one row for each run.
         let arguments: Delta
@@ -57,7 +61,8 @@ final class RunningWrite {
     let number: Int32
     /// The table's keys, or nil if the write need not know which keys exist.
     var keys: TransactionTable?
-    /// The unique and foreign keys whose values it may change, and the keys in which ON CONFLICT looks.
+    /// The unique and foreign keys whose values the write may change. ``arbiters`` are the keys in which ON CONFLICT
+    /// looks.
     let checked: [KeyValues]
     let arbiters: [KeyValues]
     /// How many of the ``checked`` keys, from the first on, are unique keys.
@@ -159,7 +164,7 @@ final class RunningWrite {
         encoding.count > (isEnding ? 0 : Self.tasksMax) ? encoding.removeFirst() : nil
     }
 
-    /// The records of the rows that no task has got.
+    /// Encodes the rows that have not been given to a task.
     func encodeRest() -> Encoded { Self.encode(takeWaiting(), table, isLarge: false) }
 
     /// Adds records to the transaction.

@@ -5,9 +5,12 @@ internal import Log
 internal import Reading
 internal import SQL
 
-// UPDATE, DELETE and TRUNCATE of tables without a primary key. No new record can replace a row of such a table. So
-// these statements collect an amendment, which makes the rows' records in the log void and admits replacements, and
-// which COMMIT applies.
+// Runs UPDATE, DELETE and TRUNCATE on tables without a primary key. A table's rows are records in an append-only log.
+// With a key, a newer record simply replaces the row of that key, but without a key no record can replace another.
+//
+// So these statements collect an "amendment": a correction that lists the positions (partition and offset) of the
+// records that no longer count, which are called void, and for an UPDATE the rows that replace them. The transaction
+// keeps one pending amendment for each table, and COMMIT applies it.
 
 /// A table, and the amendments that it is to have.
 package struct AmendedTable: Sendable {
@@ -15,7 +18,7 @@ package struct AmendedTable: Sendable {
     package var all: [Amendment]
     /// The amendment in which ``all`` differs from the table's present amendments.
     package var changed: Amendment
-    /// The description of the change in the list of releases.
+    /// The text that describes this change in the history of the pipeline's changes (its releases).
     package var source: String
 
     package init(table: Relation, all: [Amendment], changed: Amendment, source: String) {
@@ -77,7 +80,8 @@ package struct PendingAmendment {
 }
 
 extension Delta {
-    /// The records of rows whose partition is in this column, and whose offset is in the next one.
+    /// Returns the position in the log of each row's record. The partition is read from `column`, and the offset from
+    /// the next column.
     package func places(at column: Int) -> [(partition: Int, offset: Int64)] {
         columns[column].withValues(as: Int32.self) { partitions in
             columns[column + 1].withValues(as: Int64.self) { offsets in

@@ -4,9 +4,14 @@ internal import Dataflow
 internal import Log
 internal import SQL
 
-// Carries out COMMIT. All checks that can refuse the transaction come first. Then a single step commits it: an append
-// to the log if it has only rows, and otherwise a change of the catalog. In that case the rows are first written to a
-// journal, so that the driver can complete the commit if this session fails.
+// Carries out COMMIT. Until then, a transaction's rows, grants and changes of the catalog (such as `CREATE TABLE`)
+// exist only in its session's memory. COMMIT first takes the remaining locks and makes all checks that can refuse the
+// transaction. Then one step decides the commit. For a transaction that has only rows, that step is their append to the
+// log, the durable store of records. Otherwise it is the change of the catalog.
+//
+// A transaction with both must not end up half done. So its rows are first saved in a journal, from which the driver
+// (the node that leads the cluster's processing) can append them if this session fails after the catalog has changed.
+// Finally, COMMIT waits until the other nodes know the result, and collects notices for the client.
 
 extension SQLSession {
     func commit(_ ended: Transaction) async throws(SessionError) -> StatementResult {
@@ -109,8 +114,9 @@ extension SQLSession {
             hint: "Run the transaction again.")
     }
 
-    /// A transaction that only adds rows to one table without a key needs no lock, so many can commit at once. It
-    /// passes the topic's gate as a push does. Returns the topic whose gate it has entered, or nil if it needs locks.
+    /// A transaction that only adds rows to one table without a key needs no lock, so many such transactions can commit
+    /// at once. Like a push of records over HTTP, it only passes the gate of the table's topic, which a lock's holder
+    /// can close to hold appends back. Returns the topic whose gate was entered, or nil if the transaction needs locks.
     private func enterGate(for ended: Transaction) async -> String? {
         let work: TransactionWork = ended.work
         guard ended.lock == nil, ended.read.isEmpty, work.operations.isEmpty, work.amendments.isEmpty,
@@ -206,7 +212,8 @@ extension SQLSession {
     /// How often a commit tries its change.
     private static let commitsMax: Int = 100
 
-    /// The operations that make amendments after the work's own, and what to tell the client.
+    /// Returns the catalog operations that apply the amendments (the updates and deletions in tables without a key),
+    /// and the notices for the client. The operations follow those of `work`.
     private func amending(
         _ given: [AmendedTable], _ work: TransactionWork, _ newest: Catalog, _ context: Action.Context
     )
@@ -290,8 +297,8 @@ extension SQLSession {
         do throws(CoordinationError) { return try await appending.value.get() } catch { throw SessionError(error) }
     }
 
-    /// Lets the cluster number the rows of the tables that the transaction has created or restarted. Returns a warning
-    /// if that fails.
+    /// A transaction counts by itself for the serial and identity columns of tables that it has created or restarted.
+    /// This stores those counters in the cluster. Returns a warning if that fails.
     private func handOverNumbers(of work: TransactionWork) async -> String? {
         guard !work.numbers.isEmpty else { return nil }
         let catalog: Catalog = await backend.catalog().0
@@ -330,7 +337,8 @@ extension TransactionWork {
 }
 
 extension Catalog {
-    /// The version that recent releases have put in the place of one that is gone.
+    /// Returns the relation that has replaced the dropped version `gone` through recent releases (deployed changes of
+    /// the pipeline's SQL), or nil if there is none.
     func successor(of gone: RelationID) -> Relation? {
         let id: RelationID = releases.all.filter { $0.state == .switched }.reduce(gone) { id, release in
             release.members.first { $0.old?.id == id }?.new?.id ?? id

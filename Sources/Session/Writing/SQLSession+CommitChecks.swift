@@ -3,9 +3,13 @@ package import Dataflow
 internal import Log
 internal import SQL
 
-// The checks that COMMIT makes because a transaction's locks do not keep everything out. Pushes over HTTP wait for no
-// transaction, and `ALTER TABLE` waits only for transactions that hold a lock. So COMMIT briefly holds back other
-// input, and checks that the transaction's rows still fit their tables.
+// A transaction's locks do not keep out every concurrent change. Pushes, which send records over HTTP, wait for no
+// transaction, and `ALTER TABLE` waits only for transactions that hold a lock. So by the time of COMMIT, a push may
+// have changed a row that the transaction has updated, or the table may have other columns or a new constraint.
+//
+// This file has the checks with which COMMIT detects such conflicts. It also has the functions that "hold" a table's
+// input, which means that other writers wait for a moment, so that a check stays true until the commit is done. Code
+// that changes a table's definition uses those functions too.
 
 extension SQLSession {
     func checkRows(of ended: Transaction, _ catalog: Catalog) throws(SessionError) {
@@ -26,8 +30,9 @@ extension SQLSession {
         }
     }
 
-    /// Checks the waiting rows before a transaction alters a table for the first time. They may count as those of its
-    /// own version from then on, and COMMIT would miss what another session has changed since they were written.
+    /// Checks the transaction's uncommitted rows before the transaction alters their table for the first time. From
+    /// then on the rows may count as rows of the altered table, and COMMIT would miss a change of the table that
+    /// another session has made since the rows were written.
     func checkVersions(beforeAltering tables: [TableSchema], in work: TransactionWork, _ catalog: Catalog)
         throws(SessionError)
     {
@@ -37,12 +42,14 @@ extension SQLSession {
         }
     }
 
-    /// Throws unless the version of the table that serves now, or is about to, accepts the rows too.
+    /// Throws if the table has been altered since the rows were written, and its current or upcoming version would not
+    /// accept them.
     private func checkVersions(of rows: TransactionWork.Rows, _ topic: String, _ catalog: Catalog) throws(SessionError)
     {
         let written: [TableSchema] = rows.tables.compactMap { catalog[$0]?.schema }
         for table in written { try requireSameKey(as: table, catalog) }
-        // A version with another key gets the table's rows at its switch.
+        // An upcoming version with another key is not checked, because it gets the table's rows when it becomes
+        // current.
         let coming: [RelationID] = catalog.releases.open.filter(\.isAutomatic).flatMap(\.ids).filter { id in
             catalog[id]?.schema.map { written.allSatisfy($0.hasSameKey) } == true
         }
@@ -77,9 +84,9 @@ extension SQLSession {
         }
     }
 
-    /// Input that takes no lock may have changed a row that the transaction has read, may break a constraint that it
-    /// adds, or may make its rows late. So further input is held back, and these things are checked against all earlier
-    /// input. `holder` is set to what holds the input back.
+    /// Writers that take no lock, such as pushes, may have changed a row that the transaction has read, broken a
+    /// constraint that the transaction adds, or advanced the event time so far that the transaction's rows are late. So
+    /// this holds back further input, and checks for all three. `holder` is set to the lock that holds the input back.
     func checkAgainstOtherInput(
         _ ended: Transaction, _ catalog: Catalog, holder: inout TableLock?
     ) async throws(SessionError) {
@@ -144,8 +151,9 @@ extension SQLSession {
         }
     }
 
-    /// Runs `body` while the driver reads no further in those of the tables that others than our clients can write to.
-    /// The clients must be waiting already, after ``holdWriters(of:)`` or ``lockAndCheck(_:alsoLocking:)``.
+    /// Some tables are written from outside of Dataprism, and such writers cannot be made to wait. This runs `body`
+    /// while the driver, the node that decides how far the pipeline reads, reads no further in those of `tables`.
+    /// Dataprism's own clients must be waiting already, after ``holdWriters(of:)`` or ``lockAndCheck(_:alsoLocking:)``.
     ///
     /// - Parameter body: it gets the tables whose input is held.
     package nonisolated func holdingOtherInput(

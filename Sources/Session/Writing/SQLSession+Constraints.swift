@@ -4,9 +4,13 @@ package import Dataflow
 internal import Log
 package import SQL
 
-// Enforces unique and foreign keys for SQL writes, including CASCADE and deferred checks, and validates constraints
-// that a transaction adds. The checks are ordinary queries that run under table locks. Whoever changes either side of a
-// foreign key holds the lock of the referring table.
+// Enforces unique and foreign keys for SQL writes. While a statement writes, it notes the key values that it adds or
+// removes. At its end, this file carries out actions such as `ON DELETE CASCADE`, and checks the noted values, or
+// postpones a deferred check until COMMIT. When a transaction adds a constraint, this file also validates the existing
+// rows.
+//
+// Each check is an ordinary SQL query that the session runs under table locks. A transaction that changes either side
+// of a foreign key holds the lock of the referring table, so two such changes cannot race.
 
 /// Values for which a unique or a foreign key must hold, at the end of their statement or of its transaction.
 struct KeyCheck {
@@ -15,7 +19,8 @@ struct KeyCheck {
     let topic: String
     let name: String
     let deferral: String?
-    /// Whether the values have left the table that a foreign key refers to.
+    /// Whether the values were removed from the table that a foreign key refers to, rather than written to the table
+    /// that has the constraint.
     let areRemoved: Bool
     let values: [Delta]
 
@@ -131,8 +136,8 @@ extension SQLSession {
         return nil
     }
 
-    /// Takes the lock of a table whose rows a constraint reads. Only pushed tables need it, because statements write no
-    /// others.
+    /// Takes the lock of a table whose rows a constraint reads. Only tables that clients write to need the lock,
+    /// because statements cannot write a table that a connector fills.
     func takeLock(toCheck table: Relation, in open: Transaction) async throws(SessionError) {
         if let schema: TableSchema = table.schema, isPushed(schema) { try await takeLock(on: schema, in: open) }
     }
@@ -159,7 +164,8 @@ extension SQLSession {
     /// Fails if rows break a constraint or a unique index that these operations have added.
     func validate(_ operations: [CatalogOperation], in open: Transaction) async throws(SessionError) {
         let catalog: Catalog = await catalogForRows()
-        // A release has checked its rows itself, but without keeping writers out.
+        // Operations that deploy new versions of relations (a release) have had their rows checked already, but without
+        // keeping writers out.
         let isRelease: Bool = !operations.deployments.isEmpty
         for version in operations.deployments.map(\.relation) { try await refuseUncheckedLetters(in: version) }
         for (id, name) in await namesOfRules(addedBy: operations) {
@@ -181,8 +187,9 @@ extension SQLSession {
         }
     }
 
-    /// A new version of a table may accept records that are dead letters now. A transaction cannot check those rows,
-    /// because the version is built only after its COMMIT.
+    /// A new version of a table may accept records that the present version has refused (its dead letters). A
+    /// transaction cannot check those rows against the constraints, because the version is built only after COMMIT. So
+    /// this throws if the table has such records.
     private func refuseUncheckedLetters(in version: Relation) async throws(SessionError) {
         guard let rule: TableRule = version.ownRules.first, let successor: Inheritance = version.inheritance,
             let former: Relation = await backend.catalog().0[successor.from], let table: TableSchema = former.schema,
@@ -223,15 +230,16 @@ extension SQLSession {
         }
     }
 
-    /// An UPDATE of a table without a key takes no lock of the table, because its amendment may take long. This lock
-    /// keeps it apart from a transaction that adds a constraint.
+    /// Takes a second lock that a table without a key has for its constraints. An UPDATE of such a table does not take
+    /// the table's ordinary lock, because correcting the stored records may take long. The second lock keeps that
+    /// UPDATE from overlapping with a transaction that adds a constraint.
     func takeLock(ofRulesOf table: Relation, in open: Transaction) async throws(SessionError) {
         guard let schema: TableSchema = table.schema, schema.primaryKey.isEmpty else { return }
         _ = try await takeLock(ofTopic: "\(schema.topic)/rules", named: table.name, in: open)
     }
 
-    /// Checks a new constraint at COMMIT if rows have come since it was checked. `ends` has the topics that have got
-    /// some.
+    /// Checks a new constraint again at COMMIT if rows have arrived since the first check. `ends` has the new end of
+    /// each topic that has got rows.
     func validate(again rule: AddedRule, upTo ends: [String: Frontier], in open: Transaction) async throws(SessionError)
     {
         guard !rule.isValidated || rule.tables.contains(where: { ends[$0.topic] != nil }) else { return }
@@ -240,7 +248,7 @@ extension SQLSession {
         for table in catalog.entries(with: .topic(rule.topic)) { try await requireValid(rule.name, of: table, catalog) }
     }
 
-    /// Later reads of the tables cover these ends of their topics.
+    /// Makes the session's later reads of the tables include all records up to `ends`.
     func see(_ tables: [TableSchema], upTo ends: [String: Frontier]) async throws(SessionError) {
         for table in tables {
             if let end: Frontier = ends[table.topic] { try await see(table.id, upTo: end) }

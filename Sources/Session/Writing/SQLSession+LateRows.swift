@@ -5,12 +5,15 @@ internal import Log
 internal import Reading
 internal import SQL
 
-// Fails a transaction whose rows would be late, which means too far behind the table's newest event time. The table
-// would turn such a record into a dead letter, but a statement must fail instead. So COMMIT checks the rows before it
-// appends them.
+// A table with an event time column can refuse records that are "late": too far behind the newest event time that it
+// has seen. When the table reads a late record from the log, it sets the record aside as a dead letter and gives no
+// row. A client whose INSERT has succeeded must not lose a row in this way. So before COMMIT appends the transaction's
+// rows to the log, it uses this file to try them against the table's current event times, and fails if a row would be
+// late.
 
 extension SQLSession {
-    /// Waits until the workers have read the table up to `end`, so that their reports cover these records.
+    /// Waits until the worker threads have read the table up to `end`, so that the event times which they report
+    /// include these records.
     func awaitReading(of table: TableSchema, upTo end: Frontier?, in ended: Transaction) async throws(SessionError) {
         guard let end, !isPrivate(table.id, in: ended) else { return }
         _ = try await backend.read(
@@ -28,8 +31,8 @@ extension SQLSession {
                 isPrivate(table.id, in: ended)
                 ? [] : try await backend.runtime.origins(of: ended.work.firstVersion(of: table.id))
             partitions = partitions.enumerated().map { $1.forNextRecord(of: table, in: $0) }
-            // The driver may have to append the rows of a transaction that changes the catalog, and chooses for itself
-            // then.
+            // A transaction that changes the catalog gets no fixed partition. If this session fails, another node (the
+            // driver) appends the rows, and chooses the partition by itself.
             if ended.work.operations.isEmpty, ended.work.amendments.isEmpty, records.partition == nil {
                 records.partition = try await backend.runtime.choosePartition(of: table.topic)
             }
@@ -62,7 +65,8 @@ extension TransactionWork.Rows {
 }
 
 extension TopicRecords {
-    /// The first record that the table would refuse in a partition whose earlier records have left these `origins`.
+    /// Returns the first record that the table would refuse. `origins` has the event times that the partition's earlier
+    /// records have reached.
     fileprivate func firstRefusal(
         by table: TableSchema, after origins: Origins
     ) throws(CoordinationError) -> AppendValidation.Problem? {

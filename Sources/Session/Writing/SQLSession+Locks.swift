@@ -4,8 +4,10 @@ internal import Dataflow
 internal import Log
 internal import SQL
 
-// Lets a transaction read tables consistently. It takes the tables' locks, which last until the transaction ends, and
-// supplies the transaction's own uncommitted rows to its queries.
+// Prepares the reads and writes of an open transaction. Two transactions must not change the same table at once, so
+// this file takes table locks, which last until the transaction ends, and reports timeouts and deadlocks. A transaction
+// must also see its own writes, which are only in the session's memory until COMMIT, so this file supplies those
+// uncommitted rows to its queries. Lastly, it counts the transaction's memory against the node's budget.
 
 extension SQLSession {
     /// Takes the locks that a query asks for. Returns the transaction's changes of the tables that it reads.
@@ -87,7 +89,8 @@ extension SQLSession {
     }
 
     /// Takes the table's lock. From now on, no other statement changes the table, and this session reads all that was
-    /// committed to it. Pass false for `readsRows` if a pinned epoch does not matter.
+    /// committed to it. With `readsRows`, this fails if the transaction reads a fixed earlier state (a pinned epoch)
+    /// and the table has changed since.
     func takeLock(
         on table: TableSchema, in open: Transaction, waits: Bool = true, readsRows: Bool = true
     ) async throws(SessionError) {

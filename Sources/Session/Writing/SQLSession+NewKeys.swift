@@ -2,14 +2,15 @@ internal import Coordination
 internal import Dataflow
 internal import SQL
 
-// Keeps a write from crossing a change of its table's primary key. A statement's records mean the right thing only
-// under the key that it was bound with. An UPDATE of a column of the next key, for example, would leave the former row
-// in place. So such a statement is bound again, or fails.
+// A table's primary key can be changed while a statement is writing to the table. The statement's records are correct
+// only for the key that it was planned with. For example, if the key changes from `id` to `email`, a record that
+// updates `email` would add a second row instead of replacing the first. This file detects such a change of the key, so
+// that the session plans the statement again, or fails it.
 
 extension SQLSession {
     private static let newKeyDetail: String = "The table has got another primary key."
 
-    /// Fails if the version that serves in the place of this one has another key.
+    /// Throws if `table` has been replaced by a version with another primary key.
     func requireSameKey(as table: TableSchema, _ catalog: Catalog) throws(SessionError) {
         guard let serving: Relation = catalog[catalog.serving(for: table.id)], serving.id != table.id,
             let now: TableSchema = serving.schema, now.topic == table.topic, !now.hasSameKey(as: table)
@@ -19,7 +20,8 @@ extension SQLSession {
         throw error
     }
 
-    /// Fails for a table whose committed rows the transaction has put under another key.
+    /// Throws if the open transaction has itself changed the primary key of this existing table, whose committed rows
+    /// are still stored under the former key.
     func requireCommittedKey(of table: Relation, in open: Transaction) throws(SessionError) {
         guard open.work.created[table.id] != nil, !isPrivate(table.id, in: open),
             let former: Relation = table.inheritance.flatMap({ open.work.catalog?[$0.from] }),
@@ -30,7 +32,8 @@ extension SQLSession {
             hint: "COMMIT first.")
     }
 
-    /// Waits a moment, because a statement finds the version with the new key only once queries get that.
+    /// Waits briefly for the catalog to change before a statement is tried again, because the catalog that queries use
+    /// may not have the table's new version yet.
     func awaitNewKey() async throws(SessionError) {
         try await backend.runtime.watch(of: .catalog).wait(within: .milliseconds(100))
     }

@@ -2,9 +2,12 @@ package import Coordination
 package import Dataflow
 internal import SQL
 
-// Draws the numbers of serial and identity columns and of sequences, and implements `nextval`, `setval`, `currval` and
-// `lastval`. The numbers come from the cluster, except for tables that the open transaction has created or restarted
-// and for temporary tables, which the session numbers itself.
+// Gives out ("draws") the next numbers of serial and identity columns and of sequences, for an INSERT that omits such a
+// column and for `nextval`. It also implements `setval`, `currval` and `lastval`.
+//
+// Sessions on different nodes must never get the same number, so the counters are kept by the cluster. The session
+// counts by itself only where nobody else sees the counter: for temporary tables, and for tables that the open
+// transaction has created or restarted.
 
 /// The numbers that a session has drawn last.
 struct DrawnNumbers {
@@ -85,7 +88,7 @@ extension SQLSession {
         let (table, name): (TableSchema, String) = (target.schema, target.schema.columns[index].name)
         borrow(temporary: table, for: open)
         if let own: [String: Int64] = open.work.numbers[table.id] {
-            // This refuses a new table whose former records come back, since they have numbers.
+            // This throws if the new table takes over records from before the transaction, which already have numbers.
             if !target.relation.isSequence { _ = try await transactionTable(table, in: open) }
             let first: Int64 = own[name] ?? identity.start
             open.work.numbers[table.id]?[name] = Int64(clamping: Int128(first) + Int128(span))

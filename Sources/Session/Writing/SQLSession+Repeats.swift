@@ -3,15 +3,18 @@ package import Dataflow
 internal import Log
 internal import SQL
 
-// Runs a prepared INSERT, UPDATE or DELETE for many lists of arguments as one write, which saves the cost of a
-// statement for each row. The results are those that single runs would have. `RepeatedWrite` says which statements
-// qualify.
+// Clients often load data by executing one prepared INSERT, UPDATE or DELETE thousands of times with different
+// arguments. This file executes such a batch as a single write, which saves the overhead of a statement for each row. A
+// "run" is the execution for one list of arguments, and each run gets the result that it would have had alone. If the
+// combined write fails, it is undone, and the caller executes the runs one by one. `RepeatedWrite` says which
+// statements qualify.
 
 extension SQLSession {
-    /// Runs the statement for the first few of these lists, or for all, with the results that single runs would have.
+    /// Executes the statement for all of `lists`, or only for the first few, and returns one result for each list that
+    /// was executed.
     ///
-    /// The caller runs the rest one by one. That finds the error of a row, and serves the statements that cannot run
-    /// together.
+    /// The caller executes the remaining lists one by one. This way it finds the list that causes an error, and also
+    /// handles statements that cannot be combined.
     /// - Throws: an error of the first list, such as a timeout.
     package func execute(_ known: PreparedStatement, forEach lists: [[Datum]]) async throws(SessionError)
         -> [StatementResult]

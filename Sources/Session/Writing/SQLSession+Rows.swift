@@ -4,8 +4,13 @@ internal import Log
 internal import Reading
 internal import SQL
 
-// The steps that each row of an INSERT, UPDATE or DELETE goes through. The row gets its serial numbers, is checked
-// against constraints and policies, and is compared with the existing row that has its primary key.
+// The row-by-row part of INSERT, UPDATE and DELETE, which the session calls with each batch of a statement's rows. A
+// new row gets its serial numbers and generated columns, and is checked against constraints and row security policies.
+// Its primary key is then looked up among the committed rows and the transaction's own, to report a duplicate or to
+// carry out ON CONFLICT. The rows that pass go to the `RunningWrite`, which encodes them for the log.
+//
+// Each key that the transaction has met has a "slot", its index in a hash table, and a "mark", which says whether a row
+// with that key is absent, committed, or written by one of the transaction's statements.
 
 extension SQLSession {
     private typealias KeyStatus = TransactionTable.KeyStatus
@@ -15,7 +20,7 @@ extension SQLSession {
     func insert(_ source: Delta, _ rules: RowRules, _ write: RunningWrite) async throws(SessionError) {
         guard source.count > 0 else { return }
         var rows: Delta = try await rows(from: source, rules, write)
-        // Each row's place in the statement orders RETURNING.
+        // An added column numbers the rows, so that RETURNING can keep their order.
         if write.plan.returning != nil || write.plan.conflict != nil {
             rows.columns.append(Self.places(source.count, write))
         }
@@ -80,7 +85,8 @@ extension SQLSession {
         return Column.bigints((write.seenCount..<write.seenCount + count).map { Int64(2 * $0) })
     }
 
-    /// The numbers of the source's rows whose places are in the last column.
+    /// Returns each row's index in the write's source. It is computed from the last column, which ``places(_:_:)`` has
+    /// made.
     private static func runs(of rows: Delta) -> [Int] { rows.offsets(at: rows.columns.count - 1).map { Int($0) / 2 } }
 
     private func add(new rows: Delta, _ rules: RowRules, _ write: RunningWrite) async throws(SessionError) {
@@ -116,7 +122,8 @@ extension SQLSession {
         }
     }
 
-    /// The slots of the rows' keys. None of their marks is unknown afterwards.
+    /// Returns the slots of the rows' keys. Keys that the transaction has not met yet are looked up among the committed
+    /// rows, so that none of the slots is marked as unknown afterwards.
     private func slots(of rows: Delta, _ keys: TransactionTable, _ write: RunningWrite) async throws(SessionError)
         -> [Int32]
     {
@@ -142,7 +149,8 @@ extension SQLSession {
         try await rows { catalog throws(SQLError) in try target.rows(catalog, limit: 1) }.pull() != nil
     }
 
-    /// The rows that have these keys now, with the table's ``TableSchema/sourceColumns``, and the places of their keys.
+    /// Looks up the rows that have these keys now. Returns the indexes of the keys that were found, and their rows with
+    /// the table's ``TableSchema/sourceColumns``.
     func presentRows(withKeys key: [Column], _ write: RunningWrite) async throws(SessionError) -> ([Int32], Delta) {
         guard let keys: TransactionTable = write.keys else { preconditionFailure("\(write.table.name) has no key") }
         let table: TableSchema = write.table
@@ -198,7 +206,7 @@ extension SQLSession {
     func change(_ source: Rows, _ rules: RowRules, _ write: RunningWrite) async throws(SessionError) {
         guard let keys: TransactionTable = write.keys else { return try await amend(source, rules, write) }
         let (table, deletes): (TableSchema, Bool) = (write.table, write.plan.verb == .delete)
-        // With `newest_by`, only a deletion makes room for a row that is older.
+        // A table with `newest_by` ignores a record that is older than its key's row, so that row is deleted first.
         let removesFirst: Bool = !deletes && (rules.rewrite.movesKey || write.target.keepsNewest)
         var moved: [(rows: Delta, formerKeys: [RunningWrite.RecordKey?])] = []
         let takesBasis: Bool = !removesFirst && !deletes

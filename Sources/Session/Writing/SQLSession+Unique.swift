@@ -1,11 +1,14 @@
 internal import Dataflow
 internal import SQL
 
-// `INSERT … ON CONFLICT` for unique keys. While it holds the table's lock, the statement queries which rows already
-// have the values that it writes. An "arbiter" is a unique key on which a conflict is detected.
+// An `INSERT … ON CONFLICT` must find out which of its proposed rows collide with existing rows, to skip them or to
+// update the existing rows instead. This file does that for unique keys, which are called "arbiters" in this role.
+// While the statement holds the table's lock, it queries the rows that already have the proposed key values.
 
 extension SQLSession {
-    /// Divides the rows of an INSERT … ON CONFLICT into new ones and, for DO UPDATE, old ones with the rows they meet.
+    /// Sorts the proposed rows of an INSERT … ON CONFLICT. `new` has the indexes of the rows without a conflict. For DO
+    /// UPDATE, `old` has the indexes of the conflicting rows, and `present` has the existing row that each collides
+    /// with.
     func arbitrate(_ rows: Delta, updates: Bool, _ write: RunningWrite) async throws(SessionError) -> (
         new: [Int32], old: [Int32], present: Delta?
     ) {

@@ -5,9 +5,10 @@ internal import Log
 internal import Reading
 package import SQL
 
-// Runs the statements that write rows: INSERT, UPDATE, DELETE, MERGE, TRUNCATE and `COPY … FROM`. They take their
-// locks, run their queries, and add the resulting records to the open transaction, which appends them to the log at
-// COMMIT.
+// Runs the statements that write rows: INSERT, UPDATE, DELETE, MERGE, TRUNCATE and `COPY … FROM`. For each statement,
+// the session takes the table locks, runs the query that yields the rows to write, and adds those rows as encoded
+// records to the open transaction. Nothing is stored here: the transaction appends its records to the log, the durable
+// store of all tables, only at COMMIT.
 
 /// A `COPY … FROM` that is under way.
 package struct CopyTarget: Sendable {
@@ -153,8 +154,8 @@ extension SQLSession {
         return write
     }
 
-    /// Adds the encoded records that are due to the transaction, and counts their memory. With `isEnding`, it waits for
-    /// all.
+    /// Moves the records of the write's background encoding tasks into the transaction, and counts their memory. It
+    /// waits for a task only if too many are running, or, with `isEnding`, for all of them.
     func settle(_ write: RunningWrite, isEnding: Bool = false) async throws(SessionError) {
         while let task: Task<RunningWrite.Encoded, Never> = write.nextTask(isEnding: isEnding) {
             try write.take(await task.value)
@@ -256,8 +257,9 @@ extension SQLSession {
 
     // MARK: COPY
 
-    /// Checks that the client may write into the table. No `columns` stand for all. It needs a transaction, which may
-    /// be an implicit one. After an error here or later in the COPY, call ``failTransaction()``.
+    /// Begins a `COPY … FROM`, after checking that the client may write into the table. An empty `columns` stands for
+    /// all columns. A transaction must be open, which may be an implicit one. After an error here or later in the COPY,
+    /// call ``failTransaction()``.
     package func beginCopy(into table: NameSyntax, columns: [String]) async throws(SessionError) -> CopyTarget {
         try admit()
         guard let open: Transaction = transaction,

@@ -4,8 +4,11 @@ internal import Dataflow
 internal import Log
 package import Reading
 
-/// A transaction's view of one table: its uncommitted rows, and which keys exist. All of this is derived from the
-/// transaction's records and the committed rows, and only when a statement asks for it.
+/// A transaction keeps its writes as encoded records until COMMIT, but its later statements must see them: a SELECT
+/// needs the written rows, and an INSERT must know whether a primary key is taken. This class caches both for one
+/// table. It decodes the transaction's records into rows, and keeps a hash table with the status of each key that the
+/// transaction has met. The work is done only when a statement asks, and only for records that are new since the last
+/// time.
 final class TransactionTable {
     /// What is known of a key. A positive value is the number of the statement that has written its row.
     enum KeyStatus {
@@ -18,7 +21,8 @@ final class TransactionTable {
     private let schema: TableSchema
     private var own: UncommittedRows
     private var ownBytes: Int = 0
-    /// How many of the records ``own`` covers, and how many the keys do.
+    /// How many of the transaction's records have been decoded into ``own``. ``indexedCount`` says how many have been
+    /// entered into ``keys``.
     private var decodedCount: Int = 0
     var indexedCount: Int = 0
     private var keys: KeyTable?
@@ -32,7 +36,8 @@ final class TransactionTable {
     static let firstOffset: Int64 = 1 << 62
 
     init(_ schema: TableSchema, isNew: Bool) {
-        // Statements have checked the labels, and a temporary table's enum may get more of them.
+        // The labels of enum columns are not checked again. Statements have checked them, and the enum of a temporary
+        // table may get more labels later.
         var unchecked: TableSchema = schema
         for (place, column) in schema.columns.enumerated() where isNew && column.modifier?.enumType != nil {
             unchecked.columns[place].modifier = nil
@@ -62,7 +67,7 @@ final class TransactionTable {
         return own
     }
 
-    /// Marks the keys of the records that no statement has marked.
+    /// Sets the status of the keys in those records whose statements have not set it themselves.
     func index(_ records: TopicRecords) throws(SessionError) {
         try decode(records, from: indexedCount) { change in
             guard let change else { return (keys, marks, isEmptied) = (nil, [], true) }

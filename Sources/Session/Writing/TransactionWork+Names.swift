@@ -5,9 +5,10 @@ internal import Log
 internal import Reading
 internal import SQL
 
-// Rewrites a transaction's waiting records when the same transaction changes their table's columns. The records name
-// their fields, and reach the log only after all the transaction's changes of the catalog. So they must follow a change
-// that drops a column, or that gives a name to another column.
+// A transaction may insert rows, and then rename or drop a column of the same table before it commits. The inserted
+// rows are already encoded as records that name their fields, and they reach the log only after the table has changed.
+// A field with an outdated name would then be lost, or be read into the wrong column. So this file rewrites the fields
+// of the uncommitted records to match the table's new columns.
 
 extension TransactionWork {
     /// - Parameter before: the catalog without the operations.
@@ -23,7 +24,7 @@ extension TransactionWork {
                 try rows.records.forEachPart { part in
                     var rewritten = RecordSet()
                     part.forEachRecord { key, value in
-                        // Only a tombstone has fields in its key.
+                        // Only a record that deletes a row (a tombstone, which has no value) has fields in its key.
                         rewritten.append(
                             key: key.map { value == nil ? rewriting.rewritten($0) : Array($0) },
                             value: value.map(rewriting.rewritten))

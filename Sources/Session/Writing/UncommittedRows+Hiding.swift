@@ -2,9 +2,13 @@ internal import Coordination
 internal import Dataflow
 internal import Log
 
-// Lets a transaction's queries see its own changes in two harder cases: it has updated or deleted rows of a table
-// without a key, or it has altered the table. In both, committed rows must be hidden, which is done by adding deletions
-// to the transaction's uncommitted rows.
+// A query inside a transaction sees the committed rows with the transaction's uncommitted rows laid over them, where a
+// row replaces the committed row of the same primary key. That is not enough in two cases: the transaction has updated
+// or deleted rows of a table without a key, or it has altered the table and the query reads committed rows from the
+// former version. This file hides the outdated committed rows in those cases, by adding deletions to the uncommitted
+// rows. Without a key, a row is identified by its record's partition and offset in the log.
+//
+// The file also removes "void" records: those that the transaction has written, and later deleted or replaced itself.
 
 extension TableSchema {
     /// The table with a key. For a table without one, the partition and the offset serve as the key.

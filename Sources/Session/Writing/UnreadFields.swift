@@ -1,8 +1,10 @@
 package import Dataflow
 internal import Reading
 
-/// Copies the fields that no column reads, or has ever read, from a JSON record into the record that replaces it, so
-/// that an update does not lose them.
+/// A JSON record in the log may have more fields than its table has columns, and a column that is added later can still
+/// read them. When a row is corrected, its new record is encoded from the columns alone, and would lose those extra
+/// fields. This type copies them from the old record into the new one. It copies only fields that no column reads or
+/// has ever read.
 package struct UnreadFields {
     private let isJSON: Bool
     /// The names of the fields that columns read, in lower case.

@@ -1,8 +1,9 @@
 internal import Dataflow
 internal import SQL
 
-/// Adds the user's enum types to the built-in types of PostgreSQL's catalogue: it looks types up by OID or by name, and
-/// makes the rows of `pg_enum`.
+/// PostgreSQL's clients look up a column's type in `pg_type` and `pg_enum`, by its name or its OID (its numeric id).
+/// The built-in types are a fixed list, but enum types come from the user's `CREATE TYPE`. This extension describes
+/// those enum types and their array types, finds types by OID or by name, and makes the rows of `pg_enum`.
 extension Catalogue {
     static let typeOID: Int = 1247
 

@@ -6,9 +6,13 @@ internal import SQL
 internal import Session
 internal import Synchronization
 
-/// The view that one client has of the catalog during one query, in PostgreSQL's terms. The rows of `pg_catalog` and
-/// `information_schema` are made from it. It applies the client's rights and search path to the ``CatalogueObjects``,
-/// which all clients share.
+/// Tools such as `psql` and `pg_dump` discover tables by querying `pg_catalog` and `information_schema`, which
+/// Dataprism imitates. A `Catalogue` is the source of those tables' rows for one client during one query. It is not the
+/// `Catalog`, Dataprism's own list of definitions, but a translation of that list into PostgreSQL's terms.
+///
+/// The translated objects (``CatalogueObjects``) are shared by all clients. This type hides the relations, roles and
+/// grants that the client may not see, resolves names by the client's search path, and writes out the definitions of
+/// views, indexes and constraints.
 struct Catalogue: Sendable {
     typealias Class = CatalogueObjects.Class
 
@@ -185,7 +189,8 @@ struct Catalogue: Sendable {
         }
     }
 
-    /// `pg_dump` writes row security only for tables. The grants on a view would open all its rows in the copy.
+    /// Whether the relation is a view with row security. `pg_dump` writes row security only for tables, so dumping the
+    /// grants on such a view would expose all its rows in the restored database.
     private func isDumpedWithoutSecurity(_ id: RelationID) -> Bool {
         policy.access.rowSecurity?[id.rawValue]?.isEnabled == true && policy.catalog[id]?.schema == nil
     }

@@ -2,7 +2,10 @@ internal import Dataflow
 internal import SQL
 internal import Synchronization
 
-/// A catalog as PostgreSQL would have it: schemas, classes and constraints, with OIDs. It is the same for all clients.
+/// PostgreSQL's tools expect to find schemas, relations and constraints in `pg_catalog`, each with a numeric id, its
+/// OID. This class translates Dataprism's own `Catalog` of definitions into those objects. That includes objects which
+/// PostgreSQL would have made implicitly, such as the index of a primary key and the sequence of a serial column. The
+/// result is the same for all clients, and is cached until the catalog changes.
 ///
 /// An OID is a function of the object's id. So it is the same on all nodes, and after a restart or a rename.
 final class CatalogueObjects: Sendable {
@@ -33,7 +36,7 @@ final class CatalogueObjects: Sendable {
         let index: Index?
         /// For an index or a sequence, the OID of its table. For a view, that of its row in `pg_rewrite`.
         let partner: Int
-        /// For a sequence, the place of its column.
+        /// For the sequence of a column, that column's index in its table.
         let column: Int
 
         init(
@@ -55,7 +58,7 @@ final class CatalogueObjects: Sendable {
         let column: ColumnSchema
         let type: CatalogueType
         var comment: String?
-        /// Its row of `pg_attrdef`.
+        /// The column's default value, as its row of `pg_attrdef` shows it.
         var standard: (oid: Int, text: String)?
 
         init(_ column: ColumnSchema) { (self.column, type) = (column, CatalogueType.of(column)) }
@@ -226,7 +229,7 @@ extension CatalogueObjects {
         private mutating func add(_ stored: Constraint, of table: Class, _ relation: Relation) {
             let isKey: Bool = stored.kind == .primaryKey
             let key: String = "\(relation.id.rawValue) \(isKey ? "key" : "constraint \(stored.name)")"
-            // Earlier releases have stored names that are too long to be typed.
+            // Earlier versions of Dataprism have stored names that are too long to be written in a statement.
             var constraint: Constraint = stored
             constraint.name = DerivedName.fitting(stored.name)
             let hasNulls: Bool = isKey && relation.schema?.hasNullKeys == true

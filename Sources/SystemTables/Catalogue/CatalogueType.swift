@@ -1,8 +1,10 @@
 internal import Dataflow
 internal import SQL
 
-// The rows of `pg_type` and `pg_proc`: Dataprism's types and functions, with the properties that PostgreSQL's drivers
-// and tools expect to find.
+// PostgreSQL's client libraries and tools learn about data types and functions by querying `pg_type` and `pg_proc`.
+// This file describes Dataprism's types (`CatalogueType`) and functions (`CatalogueRoutine`) with the properties that
+// those clients expect there, such as an OID (a numeric id), a length and a category. It also lists all built-in types
+// and functions. Single letters are PostgreSQL's own codes.
 
 /// A row of `pg_type`.
 final class CatalogueType: Sendable {
@@ -83,7 +85,8 @@ final class CatalogueType: Sendable {
         }
     }
 
-    /// The name of one of its functions `in`, `out`, `recv` and `send`. Drivers recognise arrays and ranges by them.
+    /// Returns the name of the type's I/O function with the ending `in`, `out`, `recv` or `send`. Client libraries
+    /// recognise arrays and ranges by these names.
     func function(_ ending: String) -> String {
         if isArray || isRange { return (isArray ? "array_" : "range_") + ending }
         if isEnum { return "enum_" + ending }

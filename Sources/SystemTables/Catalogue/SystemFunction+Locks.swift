@@ -2,8 +2,10 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-// PostgreSQL's functions for advisory locks, which applications take on numbers of their own choice, and `hashtext`,
-// with which clients compute such numbers. The session holds the locks.
+// Applications use PostgreSQL's advisory locks to exclude each other: they agree on a number, and call
+// `pg_advisory_lock(42)`. This file declares the SQL functions that take and release such locks. Each function only
+// passes its request to the client's session, which holds the locks. The file also has `hashtext`, with which clients
+// compute a lock's number from a name.
 
 extension SystemFunction {
     static let ofLocks: [SystemFunction] = [

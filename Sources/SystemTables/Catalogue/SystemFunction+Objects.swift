@@ -4,9 +4,13 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-/// PostgreSQL's functions that find and describe catalog objects, such as `to_regclass`, `format_type` and
-/// `pg_get_viewdef`, which `psql` and other tools call. As in PostgreSQL, they give NULL for an OID that names nothing.
-/// An object that the client may not see is treated as missing.
+/// PostgreSQL's functions that find, describe and measure catalog objects, such as `to_regclass`, `pg_get_viewdef` and
+/// `pg_table_size`. `psql` and other tools call them to show a schema. The file also implements the casts between an
+/// object's name and its OID (its numeric id), as in `'orders'::regclass`.
+///
+/// In the closures, `seen` is the catalog as the client may see it, and `given` has the call's arguments. As in
+/// PostgreSQL, the functions give NULL for an OID that names nothing. An object that the client may not see is treated
+/// as missing.
 extension SystemFunction {
     static let casts: [SystemFunction] = [
         SystemFunction(signature: signature("\(SystemSignature.catalogVersion)() int8")) {

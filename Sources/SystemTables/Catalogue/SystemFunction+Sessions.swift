@@ -4,8 +4,10 @@ internal import Log
 internal import SQL
 internal import Session
 
-/// PostgreSQL's functions about the session, such as `current_user` and `current_setting`, and about a user's rights,
-/// such as `has_table_privilege`.
+/// PostgreSQL's functions that describe the session (`current_user`, `current_setting`), act on a session
+/// (`set_config`, `pg_cancel_backend`), or test a user's rights (`has_table_privilege`). Dataprism has them because
+/// PostgreSQL's clients and tools call them. In the closures, `seen` is the catalog as the client may see it, and
+/// `given` has the call's arguments.
 extension SystemFunction {
     static let ofSessions: [SystemFunction] =
         ["current_user", "current_role", "session_user", "user"].map { name in

@@ -4,7 +4,10 @@ internal import Roles
 internal import SQL
 internal import Session
 
-/// The relations of `pg_catalog` for default privileges, and for the settings of roles.
+/// `ALTER DEFAULT PRIVILEGES` grants rights on objects that will be created later, and `ALTER ROLE … SET` stores
+/// settings for a role's future sessions. PostgreSQL's tools read both from `pg_catalog`. This file provides the two
+/// tables for that, `pg_default_acl` and `pg_db_role_setting`, and writes the grants in PostgreSQL's notation for
+/// access lists.
 extension SystemTable {
     static let ofDefaults: [SystemTable] = [
         catalogued("pg_db_role_setting", oid: 2964, "setdatabase oid, setrole oid, setconfig text[]") { seen in

@@ -1,5 +1,6 @@
-/// The relations of `pg_catalog` for what Dataprism does not have or does not list. Tools join them, so they are there,
-/// without rows.
+/// PostgreSQL's tools query and join many tables of `pg_catalog` about things that Dataprism does not have or does not
+/// list, such as triggers and extensions. A missing table would fail the whole query. So this file declares those
+/// tables with their columns, but without rows.
 extension SystemTable {
     static let empty: [SystemTable] = [
         catalogued(

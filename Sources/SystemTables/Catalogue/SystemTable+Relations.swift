@@ -4,7 +4,12 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-/// The relations of `pg_catalog` that describe schemas, relations and their parts.
+/// Tools such as `psql` and `pg_dump` learn a database's schema from PostgreSQL's `pg_catalog`. This file declares the
+/// tables there that describe schemas, relations, columns, indexes, constraints, sequences and policies, such as
+/// `pg_class` and `pg_attribute`, and makes their rows from `seen`, the catalog as the client may see it.
+///
+/// Each table lists its columns as `name type`. A column with `=value` has that value in all rows (NULL if nothing
+/// follows the `=`), and the row functions supply only the other columns.
 extension SystemTable {
     static let ofRelations: [SystemTable] = [
         catalogued("pg_namespace", oid: 2615, "oid oid, nspname, nspowner oid, nspacl text[]=", rows: namespaces),
@@ -196,7 +201,8 @@ extension SystemTable {
         return rows
     }
 
-    /// `adbin` is the text itself, and `pg_get_expr` passes it on.
+    /// Returns the rows of `pg_attrdef`. Unlike in PostgreSQL, `adbin` holds the default's SQL text, which
+    /// `pg_get_expr` returns unchanged.
     private static func defaults(_ seen: Catalogue) -> [[any Cell]] {
         var rows: [[any Cell]] = []
         for own in seen.classes where own.kind == .table {
@@ -268,7 +274,8 @@ extension SystemTable {
         return rows
     }
 
-    /// A view depends on whole relations, through its rule.
+    /// Returns the rows of `pg_depend`. A view depends on whole relations, not on columns, and does so through its row
+    /// of `pg_rewrite`.
     private static func dependencies(_ seen: Catalogue) -> [[any Cell]] {
         var rows: [[any Cell]] = []
         for own in seen.classes {

@@ -4,7 +4,12 @@ internal import Log
 internal import SQL
 internal import Session
 
-/// The relations of `pg_catalog` that describe types, functions, roles, settings and sessions.
+/// PostgreSQL's clients and tools query `pg_catalog` to learn about the server. This file declares the tables there
+/// that describe types, functions, roles, settings, sessions and time zones, such as `pg_type`, `pg_roles` and
+/// `pg_stat_activity`, and makes their rows from `seen`, the catalog as the client may see it.
+///
+/// Each table lists its columns as `name type`. A column with `=value` has that value in all rows (NULL if nothing
+/// follows the `=`), and the row functions supply only the other columns.
 extension SystemTable {
     static let accessMethods: [String: Int] = [
         "heap": 2, "btree": 403, "hash": 405, "gist": 783, "gin": 2742, "brin": 3580, "spgist": 4000,

@@ -5,6 +5,9 @@ internal import Session
 
 /// The relations of `information_schema`, the SQL standard's description of tables, columns, constraints and rights.
 /// Unlike in PostgreSQL, they list materialized views too, because tools that read this schema must find them.
+///
+/// Each table lists its columns as `name type`. A column with `=value` has that value in all rows (NULL if nothing
+/// follows the `=`). The row functions supply the other columns from `seen`, the catalog as the client may see it.
 extension SystemTable {
     static let ofStandard: [SystemTable] = [
         standard(

@@ -3,8 +3,10 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-// The system table `dataprism.calls`, which shows the waiting, running and failed calls of each *recorded function*.
-// Such a function is not pure (it may call a web service), so its answers are stored in the log.
+// A view can call a model or a web service through a *recorded function*, whose answers are stored in the log so that
+// computing the view again gives the same result. When such a service is slow or down, users need to see that. This
+// file defines the system table `dataprism.calls`, which has a row for each recorded function with the numbers of its
+// waiting, running and failed calls, and its last error.
 
 extension InternalSchema {
     private struct Calls {

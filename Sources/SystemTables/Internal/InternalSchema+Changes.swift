@@ -5,8 +5,10 @@ internal import Releases
 internal import SQL
 internal import Session
 
-/// The system tables of the schema `dataprism` that show changes and background work: releases of new definitions, the
-/// history of definitions, amendments of records, running jobs, and the results of `VERIFY`.
+/// The system tables with which users follow changes and background work in SQL. `dataprism.releases` lists the
+/// deployed changes of the pipeline's SQL, and `changes` the history of its definitions. `amendments` lists corrections
+/// that cancel or admit records of a table. `jobs` shows the background jobs, and `verifications` the last results of
+/// the statement `VERIFY`.
 extension InternalSchema {
     static let releases: SystemTable = SystemTable(
         relation: SystemRelation(schema: "dataprism", name: "releases", columns: ReleaseLine.fields.map(\.column))

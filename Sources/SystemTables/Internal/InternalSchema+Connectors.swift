@@ -4,8 +4,10 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-/// The system tables `dataprism.connections` and `dataprism.tasks`, which show the connections to external systems, and
-/// how each task of a source or a sink is doing.
+/// The system tables with which users check Dataprism's links to external systems such as Kafka.
+/// `dataprism.connections` lists the named connections and the relations that use them. `dataprism.tasks` shows the
+/// state, lag and last error of each task, which does one share of the reading for a source or of the writing for a
+/// sink.
 extension InternalSchema {
     static let ofConnectors: [SystemTable] = [connections, tasks]
 

@@ -3,8 +3,9 @@ internal import Dataflow
 internal import SQL
 internal import Session
 
-/// The system table `dataprism.functions`, which lists the functions in SQL, the recorded functions and the items of
-/// plug-ins, each with the relations that use it.
+/// The system table `dataprism.functions`, in which users see which functions have been added to Dataprism, and which
+/// relations use each. It lists three kinds: functions written in SQL, recorded functions (calls of a model or service
+/// whose answers are kept in the log), and the functions and other items that plug-ins provide.
 extension InternalSchema {
     private struct Function {
         var schema: String?

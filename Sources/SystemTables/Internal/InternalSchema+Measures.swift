@@ -5,8 +5,13 @@ internal import Quality
 internal import SQL
 internal import Session
 
-/// The system tables of the schema `dataprism` that show measurements of tables, views and sinks: freshness, rates and
-/// their history, anomalies, the diagnosed causes of problems, and the cluster's capacity. docs/system.md lists them.
+/// The system tables with which users monitor a pipeline in SQL. In the schema `dataprism`, `freshness` shows how far
+/// each relation is behind its input, `rates` and `history` its present and past throughput, `anomalies` unusual input,
+/// `causes` the diagnosed reasons of problems, and `capacity` whether the cluster has enough nodes. docs/system.md
+/// lists their columns.
+///
+/// Some rows are expensive to compute. So the file also detects a filter such as `WHERE name = 'orders'` in a query,
+/// with which `history` and `causes` skip the other relations.
 extension InternalSchema {
     static let ofMeasures: [SystemTable] = [freshness, rates, history, anomalies, causes, capacity]
 
@@ -106,8 +111,8 @@ extension SystemContext {
 }
 
 extension QueryPlan {
-    /// The text that the second column of a scan must be equal to, if its only reader is such a filter. Relations of
-    /// the schema `dataprism` have the name there.
+    /// Returns `'x'` if the only reader of the scan is a filter that requires the second column to equal `'x'`. In the
+    /// tables of the schema `dataprism`, that column is the relation's name.
     func name(wantedOf scan: GraphNode) -> String? {
         let readers: [GraphNode] = graph.nodes.filter { $0.inputs.contains(scan.id) }
         guard readers.count == 1, scan.id != output, case .filter(let condition) = readers[0].kind else { return nil }

@@ -5,9 +5,14 @@ internal import Dataflow
 internal import Log
 internal import Session
 
-/// System tables of the schema `dataprism` for operating a cluster: the owners and moves of vnodes (the hash ranges of
-/// keys), the decisions in the control log, backups, archives and unread topics. Three more tables tell a client its
-/// rights and the options of sources.
+/// System tables of the schema `dataprism` with which an operator inspects a cluster in SQL. Work is divided by vnodes,
+/// which are fixed shares of all keys: `vnodes` shows which node computes each, and `moves` shows those that are moving
+/// to another node. `decisions` shows the history of the control log, in which the cluster records its decisions.
+/// `backups`, `archives` and `unread_topics` show stored data: backups, old records in Parquet files, and parts of the
+/// log that no table reads.
+///
+/// Three more tables are open to every client. `session` and `privileges` tell the client its own rights, and
+/// `source_options` lists the options of each source connector.
 extension InternalSchema {
     static let ofOperating: [SystemTable] = [
         vnodes, moves, decisions, backups, archives, unreadTopics, session, privileges, sourceOptions,

@@ -5,8 +5,10 @@ internal import Log
 internal import SQL
 internal import Session
 
-/// The system tables of the schema `dataprism` that show how tables, views, sinks and nodes are doing. The figures are
-/// those of the HTTP endpoints `/status` and `/admin/v1`.
+/// The system tables with which users check in SQL whether their pipeline is running well, such as `dataprism.views`
+/// and `dataprism.nodes`. One group shows the state, lag and errors of views, source tables and sinks, and the versions
+/// of relations. The other shows the cluster: its nodes, worker threads, log partitions, snapshots, running queries and
+/// subscriptions. The figures are those of the HTTP endpoints `/status` and `/admin/v1`.
 extension InternalSchema {
     static let ofPipeline: [SystemTable] = [views, viewVersions, sources, sinks, versions]
     static let ofNodes: [SystemTable] = [status, nodes, workers, partitions, snapshots, queries, subscriptions]
@@ -99,7 +101,8 @@ extension InternalSchema {
         ]
     ) { await running($0) { $0.kind == .sink } }
 
-    /// The inactive versions of relations, which releases have staged or keep for a rollback.
+    /// The versions of relations that queries do not use. A release (a deployed change of the pipeline's SQL) builds a
+    /// new version beside the one in use, and keeps the old one for a rollback.
     private static let versions: SystemTable = table(
         "versions", of: Running.self,
         Of.names + [
@@ -215,7 +218,8 @@ extension InternalSchema.Of<PipelineStatus> {
     fileprivate var connector: ConnectorStatus? { part.connectors[relation.name] }
     fileprivate var backlog: Int { part.backlogs?[relation.name]?.rows ?? 0 }
 
-    /// Names the dead letters that hold back results of the view. nil if there are none.
+    /// Returns a message that names the failed rows (dead letters) because of which results of the view are held back,
+    /// or nil if there are none.
     fileprivate var heldBack: String? {
         guard part.backlogs?.isEmpty == false else { return nil }
         var count: Int = 0
@@ -255,7 +259,7 @@ extension InternalSchema.Of<PipelineStatus> {
 }
 
 extension Relation {
-    /// nil if the view has no start with this index.
+    /// Returns the point from which a later version of the view applies, or nil if the view has none with this index.
     fileprivate func start(_ index: Int) -> ViewStart? {
         starts.flatMap { $0.indices.contains(index) ? $0[index] : nil }
     }

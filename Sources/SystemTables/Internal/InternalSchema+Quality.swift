@@ -5,8 +5,10 @@ internal import Quality
 internal import SQL
 internal import Session
 
-/// The system tables `dataprism.expectations` and `dataprism.alerts`, which show the state of checks on data quality
-/// and of alerts. They query committed rows, so their counts are exact.
+/// Users can declare expectations, which are rules that a relation's rows must meet, and alerts. The system tables in
+/// this file show their state: `dataprism.expectations` has the number of rows that violate each rule, and
+/// `dataprism.alerts` shows which alerts are firing. The latter also has built-in alerts for a source's changed schema
+/// and for a relation that waits for a correction. The tables query committed rows, so their counts are exact.
 extension InternalSchema {
     static let ofQuality: [SystemTable] = [expectations, alerts]
 
@@ -110,7 +112,7 @@ extension InternalSchema {
 }
 
 extension SystemContext {
-    /// The expectations and alerts that serve, and that the client may see.
+    /// The expectations and alerts that the client may see, without their inactive versions.
     fileprivate var watched: [Relation] {
         catalog.listed.filter { ($0.expectation != nil || $0.alert != nil) }
     }

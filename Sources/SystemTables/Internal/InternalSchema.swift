@@ -5,13 +5,18 @@ internal import Roles
 internal import SQL
 internal import Session
 
-/// The schema `dataprism`: what the node knows about itself. docs/system.md lists its relations.
+/// Users inspect Dataprism with SQL through the system tables of the schema `dataprism`, as in
+/// `SELECT * FROM dataprism.relations`. This file lists all those tables, and has the helpers that declare one and that
+/// apply the client's rights to its rows. It also declares the tables about the catalog (schemas, relations, columns
+/// and dependencies) and about access (roles, their use of resources, grants and the audit log). Extensions declare the
+/// rest. docs/system.md describes all of them.
 enum InternalSchema {
     static let tables: [SystemTable] =
         ofCatalog + [releases, changes, jobs] + ofPipeline + ofMeasures + ofConnectors + ofNodes + ofAccess + ofQuality
         + ofOperating
 
-    /// A table with a row for each item. A client that lacks what it `needs` is refused.
+    /// Declares a table that has one row for each of `items`, with `fields` as its columns. A client without the right
+    /// `needs` is refused.
     static func table<Item>(
         _ name: String, of type: Item.Type, needs: Demand = .logIn, _ fields: [Field<Item>],
         items: @escaping @Sendable (SystemContext) async throws(CoordinationError) -> [Item]

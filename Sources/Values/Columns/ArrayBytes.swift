@@ -1,4 +1,5 @@
-/// One value of an array type as it is stored in a column. It is borrowed, so it is valid only as long as the column.
+/// Reads, compares and writes SQL arrays in the binary form in which a column stores them. An `ArrayBytes` reads one
+/// array in place, without copying it, so it is valid only as long as the column. ``Writer`` produces the form.
 ///
 /// The column knows the element type. The bytes are little-endian, unaligned and without padding:
 /// - `UInt32`: the count, plus 1 << 31 if an element is NULL.
@@ -151,7 +152,7 @@ package struct ArrayBytes {
         private var ends: [UInt32] = []
         private var valid: [Bool] = []
         private var hasNulls = false
-        /// Whether a numeric is wide.
+        /// Whether an element is a "wide" numeric: one with too many digits for the fixed size of a ``Decimal``.
         private var hasWides = false
 
         package init(element: DataType) { self.element = element }

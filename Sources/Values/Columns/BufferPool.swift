@@ -1,7 +1,9 @@
-/// Recycles the small buffers that a worker's operators fill, and their arrays of columns, so that small batches need
-/// no allocation. A buffer is reused once nothing else holds it.
+/// When records arrive a few at a time, a worker thread computes views on many tiny batches of rows, and allocating
+/// memory for each batch's columns would be a large part of the work. This pool recycles those small buffers, and the
+/// Swift arrays that list a batch's columns. Nothing is returned explicitly: the pool reuses a buffer once it holds the
+/// only reference.
 ///
-/// All operators of a worker share one pool, so the buffers stay in the CPU's cache.
+/// All operators (the steps of a view's query) on a worker share one pool, so the buffers stay in the CPU's cache.
 package final class BufferPool {
     static var bytesMax: Int { 1024 }
 

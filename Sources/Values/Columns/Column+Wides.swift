@@ -1,5 +1,7 @@
-/// Keeps the wide numbers of a `numeric` column alive. A wide number is too large for a ``Decimal``'s 38 digits, so the
-/// value only points to a separate block of digits. A column must own the blocks that its values point to.
+/// A `numeric` column stores each value as a fixed-size ``Decimal`` of at most 38 digits. A larger number is called
+/// "wide": its `Decimal` only points to a separate block of digits, and does not keep that block alive. So a column
+/// that is built from other columns' values must copy their blocks, or its pointers would dangle. This extension does
+/// that. It also converts numbers to and from one-element arrays, a form that has no pointers.
 extension Column {
     /// Returns the column with its own copies of the blocks of all wide numbers. Before the call, others may own the
     /// blocks.

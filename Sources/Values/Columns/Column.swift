@@ -1,4 +1,6 @@
-/// The values of one column of a batch. It is immutable and shared by reference.
+/// Dataprism processes rows in batches, and stores a batch column by column, so that a loop over one column reads
+/// contiguous memory. A `Column` holds the values of one SQL type for all rows of a batch, and a bitmap (``Validity``)
+/// of the rows that are not NULL. It is immutable, and its copies share their buffers.
 ///
 /// - A fixed-stride type has `count` values in one buffer (``withValues(as:_:)``).
 /// - A type without a fixed size (text, character, bytea, jsonb, ranges, arrays) has `count + 1` ascending `UInt32`
@@ -14,7 +16,7 @@ package struct Column: Sendable {
     package let values: ColumnBuffer
     /// The bytes that the offsets refer to. nil for types with a fixed size.
     package let bytes: ColumnBuffer?
-    /// The blocks of wide numbers in a numeric column. nil if it has none.
+    /// The digits of those numerics that are too long for a ``Decimal`` ("wide" numbers). nil if there are none.
     package let wides: ColumnBuffer?
 
     package init(type: DataType, count: Int, validity: Validity?, values: ColumnBuffer, bytes: ColumnBuffer?) {

@@ -1,4 +1,6 @@
-/// A block of raw memory that columns share. It is aligned to 16 bytes, and to 64 unless it is small.
+/// The raw memory behind a ``Column``, which holds one column's values for a batch of rows. A buffer is
+/// reference-counted, so that columns can share it without copying. It is aligned to 16 bytes, and to 64 unless it is
+/// small. The file also has ``Validity``, the bitmap that says which rows are NULL.
 ///
 /// The creator fills the buffer. While a ``Column`` holds the buffer, its bytes never change.
 // SAFETY: only its creator writes the memory and the properties, before the buffer is shared. So threads may read it at

@@ -1,4 +1,5 @@
-/// Builds one column row by row, for decoders, literals and tests.
+/// Builds a ``Column`` (one column's values for a batch of rows) by appending one value at a time, and grows its memory
+/// as needed. A finished column is immutable, so decoders, literals and tests use this class to fill one.
 ///
 /// If a loop knows its number of rows, it can create the column directly (``Column/init(type:count:validity:fill:)``).
 package final class ColumnBuilder {
@@ -10,7 +11,7 @@ package final class ColumnBuilder {
     private var byteCount = 0
     /// The rows that are NULL.
     private var nulls = PooledList<Int32>()
-    /// Copies of the blocks of wide numbers.
+    /// Copies of the digits of numerics that are too long for a ``Decimal`` ("wide" numbers), which only point to them.
     private var wides: [ColumnBuffer] = []
 
     package init(type: DataType, capacity: Int = 0) {

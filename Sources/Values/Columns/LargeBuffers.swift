@@ -1,7 +1,10 @@
 import Glibc
 
-/// Counts the memory of the large columns that a query or a view creates while it works on a batch. They are not part
-/// of any operator's state yet, but a batch of long texts can take gigabytes.
+/// Memory limits count the state that a query or a view keeps. But the temporary columns of a single batch of rows can
+/// also take gigabytes, for example with long texts. This class counts them: while ``counting(_:)`` runs, every large
+/// ``ColumnBuffer`` that the thread allocates is noted here, and ``byteCount`` sums those that still exist.
+///
+/// The same thread-local object also tells the thread which ``BufferPool`` supplies its small buffers.
 package final class LargeBuffers {
     /// Smaller buffers are not counted.
     static var bytesMin: Int { 4 << 20 }

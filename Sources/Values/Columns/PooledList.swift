@@ -1,5 +1,6 @@
-/// A growable list of plain values, for use in operators where an `Array` would allocate for each batch. Its memory is
-/// a ``ColumnBuffer``, and small buffers come from the worker's ``BufferPool``, so a short list needs no allocation.
+/// Code that runs for every batch of rows often needs a short list, such as the indexes of the rows that pass a filter,
+/// and an `Array` would allocate each time. This growable list of plain values takes its memory from the thread's
+/// ``BufferPool`` of recycled buffers, so a short list needs no allocation.
 ///
 /// There is no copy-on-write: copies of a list share their memory, so only the newest copy may be changed.
 package struct PooledList<Element: BitwiseCopyable>: RandomAccessCollection {
@@ -52,8 +53,8 @@ extension Column {
         if rows.isEmpty { return self }
         let others = Validity(uninitialized: count) { words in
             words.initialize(repeating: ~0)
-            // Clear the bits after the last row. Whole words are stored, and earlier releases wrote zeros in these
-            // bits.
+            // Clear the bits after the last row. Whole words are stored, and earlier versions of Dataprism wrote zeros
+            // in these bits.
             words[words.count - 1] >>= 64 * words.count - count
             for row in rows { words[Int(row >> 6)] &= ~(1 << UInt64(row & 63)) }
         }

@@ -1,4 +1,5 @@
-/// One value of a range type as it is stored in a column. It is borrowed, so it is valid only as long as the column.
+/// Reads, compares and writes SQL ranges, such as the `int4range` `[1,5)`, in the binary form in which a column stores
+/// them. A `RangeBytes` reads one range in place, without copying it, so it is valid only as long as the column.
 ///
 /// The first byte is the sum of the flags in `Mark`. Unless the range is empty, an array of its two bounds follows
 /// (``ArrayBytes``). A missing bound is NULL. Ranges of integers and dates are always stored as `[a,b)`, so that equal

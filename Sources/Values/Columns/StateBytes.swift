@@ -1,4 +1,6 @@
-/// Writes an operator's state as little-endian bytes, and reads it back. The same calls do both, so each kind of state
+/// An operator of a view, such as an aggregate, keeps state in memory, for example a running sum for each group. To be
+/// saved and restored, that state must become bytes. This type is both the writer and the reader of those little-endian
+/// bytes: `pass(&value)` writes the value when saving, and overwrites it when restoring. So each kind of state
 /// describes its layout only once.
 package struct StateBytes {
     /// The buffer that is written to. `target` is its memory.
@@ -17,7 +19,8 @@ package struct StateBytes {
     /// estimate.
     private static var guessMax: Int { 256 }
 
-    /// Returns a `bytea` column with one row for each slot. The row holds the state that `body` writes for the slot.
+    /// Returns a `bytea` column with one row for each slot, which is the index of one state in the caller's storage.
+    /// The row holds the bytes that `body` writes for that slot.
     @inline(__always)
     package static func column(_ slots: UnsafeBufferPointer<Int32>, _ body: (Int32, inout StateBytes) -> Void) -> Column
     {

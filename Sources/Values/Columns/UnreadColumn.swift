@@ -1,5 +1,6 @@
-/// Supplies a column of NULLs in place of a column that no operator reads. All batches share the same buffers, so such
-/// a column keeps its position in the batch without being filled or copied.
+/// A table may have many columns of which a query reads only a few. Filling the others in every batch of rows would be
+/// wasted work, but leaving them out would shift the columns' positions. This type supplies a placeholder column of
+/// NULLs instead. All batches share the same buffers, so the placeholder is never filled or copied again.
 package struct UnreadColumn {
     private var nulls: Column
 

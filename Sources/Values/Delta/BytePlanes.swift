@@ -1,10 +1,12 @@
-/// A fast encoding that shrinks columns in snapshots. It stores values of equal width without the bytes that are the
-/// same in all values. A *plane* holds the byte at one position of every value.
+/// A fast encoding that shrinks columns in snapshots, the saved state of views. In a column of counts, sums or times,
+/// most bytes are the same in all values, such as the high bytes of small integers. So this stores the first value
+/// whole, and then only the byte positions ("places") that vary. A *plane* holds the byte at one such position of every
+/// value.
 ///
 /// ```
 /// first value | count: u8 | the places of the bytes that vary: u8 × count | for each place, that byte of all values
 /// ```
-/// Most bytes of counts, sums and times do not vary. Leaving them out is much faster than compressing them.
+/// Leaving out the constant bytes is much faster than compressing them.
 enum BytePlanes {
     /// The numbers of values for which this encoding is used. With fewer values, it saves nothing. The upper limit
     /// bounds the memory that a few bytes can make a reader allocate.

@@ -1,7 +1,9 @@
-/// A batch of changes to a relation, stored by column. All operators take and emit such batches.
+/// A batch of inserted and deleted rows, stored by column. Dataprism keeps a view up to date by passing only such
+/// changes through the steps of the view's query (its operators), so every operator takes and emits deltas.
 ///
-/// Each row has a signed weight, which makes the batch a Z-set: a weight of +n inserts the row n times, and −n removes
-/// it n times. A row may occur several times, and only the sum of its weights counts. All columns have `count` rows.
+/// Each row has a signed weight: +n inserts the row n times, and −n removes it n times. An update is thus the old row
+/// with −1 and the new row with +1. A row may occur several times, and only the sum of its weights counts (such a
+/// collection is known as a Z-set). All columns have `count` rows.
 package struct Delta: Sendable {
     package var columns: [Column]
     /// A `bigint` column with `count` rows and without NULLs. nil means that all weights are +1.

@@ -1,4 +1,5 @@
-/// Encodes deltas (batches of weighted rows) as bytes and decodes them, for exchange between nodes and for snapshots.
+/// The binary format of a ``Delta``, a batch of rows in which each row has a weight that says how often it is inserted
+/// or deleted. Nodes use the format to send rows to each other, and to save the state of views in snapshots.
 ///
 /// All numbers are little-endian, as the machines that this runs on have them:
 /// ```

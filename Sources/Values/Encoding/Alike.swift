@@ -1,4 +1,5 @@
-/// Shortens messages that would otherwise repeat themselves for each of many relations, files or epochs.
+/// One problem can affect hundreds of tables or files, and a message for each would flood the user. These helpers
+/// shorten such output: they cut a long list of names, and merge messages that differ only in a name.
 package enum Alike {
     /// Up to this many alike things are shown one by one.
     package static let shownMax: Int = 5

@@ -47,8 +47,9 @@ package enum ArrayText {
 
     private static func isBlank(_ byte: UInt8) -> Bool { byte == 0x20 || byte >= 9 && byte <= 13 }
 
-    /// Reads the input text of an array. Errors have the row 0. With `isFlat`, which the oldest rules for reading
-    /// records need, the array must have one dimension that begins at 1, and its upper bound is not checked.
+    /// Parses the text of an array. An error has the row number 0. `isFlat` keeps the behaviour with which the oldest
+    /// tables read their records: the array must have one dimension that begins at 1, and its upper bound is not
+    /// checked.
     package static func parse(
         _ text: UnsafeBufferPointer<UInt8>, element: DataType, isRecord: Bool, isFlat: Bool,
         within budget: inout GrowthBudget

@@ -1,5 +1,6 @@
-/// The proleptic Gregorian calendar over days and microseconds since 1970-01-01
-/// (H. Hinnant, "chrono-compatible low-level date algorithms").
+/// Dates and timestamps are stored as days and microseconds since 1970-01-01. This type converts them to and from year,
+/// month and day, and adds intervals to timestamps. As in PostgreSQL, the Gregorian calendar also applies before its
+/// introduction. The algorithms are from H. Hinnant, "chrono-compatible low-level date algorithms".
 package enum Calendar {
     package struct Fields: Equatable, Sendable {
         package var year: Int

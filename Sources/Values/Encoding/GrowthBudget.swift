@@ -1,16 +1,18 @@
-/// Limits by how many bytes a text may grow while it is decoded.
+/// Keeps a small input from exhausting a node's memory, by limiting how many bytes it may grow while it is decoded.
 ///
 /// A few bytes can stand for a huge value: `1e131071` has 131,072 digits, and `char(n)` pads each element of an array.
-/// A reader takes such bytes from its budget before it allocates them. Growth by a small factor is not counted, so that
-/// the quick reader of records needs no budget and still accepts the same records.
+/// A parser takes such bytes from its budget before it allocates them, and fails when the budget is used up. Growth by
+/// a small factor is not counted, so that the fast path for decoding simple records needs no budget and still accepts
+/// the same records.
 package struct GrowthBudget {
     /// The limit of a record, a statement or a single value.
     package static let standardBytes: Int = 1 << 20
-    /// The limit where earlier releases had none, and what they have stored must still be read.
+    /// The limit for stored data that earlier versions of Dataprism wrote without any limit, and that must still be
+    /// read.
     package static let storedBytes: Int = 64 << 20
 
-    /// The largest exponent and the longest padding that are not charged to the budget. The quick reader of records has
-    /// the same limits.
+    /// The largest exponent and the longest padding that are not charged to the budget. The fast path for decoding
+    /// records has the same limits.
     private static let smallExponent: Int = 40
     package static let smallPadding: Int = 1024
     /// The most digits that a numeric can have before its point.

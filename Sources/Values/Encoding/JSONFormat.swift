@@ -1,7 +1,10 @@
-/// Writes rows as JSON objects with keys in the order of the columns. Integers and numerics are numbers with all
-/// digits. Reals and doubles are the shortest number that reads back as the same value, but NaN and infinities are
-/// strings. json and jsonb stay as they are, and arrays are JSON arrays. Other types are strings with PostgreSQL's
-/// text, and NULL is null.
+/// Writes SQL rows and values as JSON text, for example for the records of a JSON table. The file also has `RowText`,
+/// which prints a row as PostgreSQL prints a record.
+///
+/// A row becomes an object with keys in the order of the columns. Integers and numerics are numbers with all digits.
+/// Reals and doubles are the shortest number that reads back as the same value, but NaN and infinities are strings.
+/// json and jsonb stay as they are, and arrays are JSON arrays. Other types are strings with PostgreSQL's text, and
+/// NULL is null.
 package enum JSONFormat {
     /// Appends `{"name":value,…}` without a newline.
     package static func appendRow(_ names: [String], _ columns: [Column], row: Int, to text: inout [UInt8]) {

@@ -74,8 +74,9 @@ package enum DecimalText {
         }
     }
 
-    /// Reads PostgreSQL's input for numeric: sign, digits, point and exponent, or the name of a special value. nil if
-    /// the text is not a number or exceeds the range. A wide number is in ``DecimalScratch``.
+    /// Parses PostgreSQL's input for numeric: sign, digits, point and exponent, or the name of a special value. Returns
+    /// nil if the text is not a number or exceeds the range. The digits of a number with more than 38 of them are kept
+    /// in the thread's temporary ``DecimalScratch``.
     package static func parse(_ text: UnsafeBufferPointer<UInt8>) -> Decimal? {
         parseShort(text) ?? parseNarrow(text) ?? WideDecimalText.parse(text)
     }

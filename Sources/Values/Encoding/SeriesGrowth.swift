@@ -1,8 +1,10 @@
-/// Limits how much a series of values may grow together while it is decoded, so that short texts such as `1e131071`
-/// cannot fill the memory. A series is the literals or arguments of a statement, or the data of a `COPY`.
+/// A short text such as `1e131071` decodes to a huge number. ``GrowthBudget`` limits that growth for a single value,
+/// but thousands of such values could still fill the memory together. This type limits the total growth of a series of
+/// values: the literals or arguments of a statement, or the data of a `COPY`.
 ///
-/// Each value has a ``GrowthBudget`` of its own, so it is safe to measure the value after it has been decoded. A value
-/// may grow in proportion to its size. Any further growth is taken from a reserve, which values that grow less refill.
+/// Since each single value is limited, it is safe to measure it after it has been decoded. A value may grow in
+/// proportion to its input size. Any further growth is taken from a reserve, and is an error once the reserve is empty.
+/// Values that grow less refill the reserve.
 package struct SeriesGrowth: Sendable {
     private var reserve: Int = GrowthBudget.standardBytes
 

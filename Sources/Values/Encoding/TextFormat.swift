@@ -1,6 +1,8 @@
 import Glibc
 
-/// Parses and prints values of every type in PostgreSQL's text form.
+/// Converts values of every SQL type to and from PostgreSQL's text form, such as `t` for true or `{1,2}` for an array.
+/// Clients send and receive values in this form, and casts from and to `text` use it. This type is the common entry
+/// point: it handles the simple types itself, and passes the others to their own parsers and printers.
 package enum TextFormat {
     /// Appends the output text of one value. NULL appends nothing.
     package static func append(_ column: Column, row: Int, to text: inout [UInt8]) {
@@ -66,9 +68,10 @@ package enum TextFormat {
         return String(decoding: text, as: UTF8.self)
     }
 
-    /// Reads the input text of a type. Errors have the row 0. No modifier is applied, but the fields of an interval's
-    /// modifier give the unit of numbers that have no unit. `isRecord` marks a text from a record of the log. The rules
-    /// for such texts must stay as strict as they are, so that a replay refuses the same records.
+    /// Parses the text of a value of `type`. An error has the row number 0. No modifier is applied, but the fields of
+    /// an interval's modifier give the unit of numbers that have no unit. `isRecord` says that the text comes from a
+    /// table's stored record. The rules for such texts must stay as strict as they are, so that reading the stored
+    /// records again refuses the same ones.
     package static func parse(
         _ text: UnsafeBufferPointer<UInt8>, as type: DataType, modifier: TypeModifier? = nil, isRecord: Bool = false
     ) throws(RowError) -> Datum {

@@ -2,8 +2,9 @@ import Glibc
 
 /// The settings of a session that affect how values are printed and parsed, such as the time zone and the date order.
 ///
-/// A style holds for one thread, while ``apply(_:)`` runs. So it reaches values inside arrays, ranges and JSON, and all
-/// other code reads and prints in the standard style, as the log needs.
+/// ``apply(_:)`` makes a style the current thread's style while a closure runs. In this way it reaches values inside
+/// arrays, ranges and JSON without being passed along. All other code parses and prints in the standard style, so
+/// stored records never depend on a session's settings.
 package final class TextStyle: Hashable, Sendable {
     /// The time zone, or nil for UTC.
     package let zone: TimeZone?

@@ -27,7 +27,8 @@ enum TimeTextError: Error {
 /// is ignored for a timestamp without time zone. It also reads `infinity`, `-infinity` and `epoch`, but no names of
 /// months.
 enum TimestampText {
-    /// In a record, a zone must follow a time, so that records that were refused once stay refused.
+    /// Parses a `timestamp`. With `isRecord`, the text comes from a table's stored record, and a zone is accepted only
+    /// after a time of day. That older rule is kept so that records which were refused once stay refused.
     static func parse(_ text: UnsafeBufferPointer<UInt8>, isRecord: Bool = false) throws(TimeTextError) -> Int64 {
         if let value = plain(text) { return value }
         let read = try read(text, isRecord: isRecord)

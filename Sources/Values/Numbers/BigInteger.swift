@@ -1,4 +1,5 @@
-/// An integer of any size, for results that are computed once from exact accumulators. Too slow for hot loops.
+/// An integer of any size. It serves `numeric` values with more than 38 digits, and the last step of exact aggregates,
+/// where an exact sum is divided and rounded to a double. Every operation allocates, so it is too slow for hot loops.
 package struct BigInteger: Equatable {
     package private(set) var isNegative = false
     /// The magnitude, least significant first, without leading zeros; empty is zero.

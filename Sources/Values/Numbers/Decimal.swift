@@ -1,4 +1,5 @@
-/// A value of SQL's `numeric`. Usually it is `mantissa × 10^-scale` with at most 38 digits, which is called *narrow*.
+/// A value of SQL's `numeric`, an exact decimal number. To be fast, it has a fixed size and no references. Usually it
+/// is `mantissa × 10^-scale` with at most 38 digits, which is called *narrow*.
 ///
 /// The scale is the number of digits that PostgreSQL prints after the point. So 1.0 and 1.00 are two values here,
 /// although SQL calls them equal. `==` compares the representation; comparison by value, hashing for keys and
@@ -7,9 +8,9 @@
 /// **Other forms.** Most numbers are *narrow*, and all hot loops are written for these. Other numbers have a `scale`
 /// outside of 0 … 38:
 /// - A zero with more than 38 digits after the point has their number as its scale.
-/// - A *wide* number is stored elsewhere, in a block as ``WideDecimal`` describes it. Its mantissa is ±(2^126 + the
-///   block's address). Whoever keeps the value keeps the block: a column for its rows, a ``RowStore`` for its own. A
-///   value that a function has just made is in ``DecimalScratch``.
+/// - A *wide* number has too many digits, so they are stored in a separate block of memory (see ``WideDecimal``). Its
+///   mantissa is ±(2^126 + the block's address). Code that keeps the value must keep the block alive, as columns and
+///   ``RowStore`` do for their rows. The block of a newly computed value is in ``DecimalScratch``.
 /// - NaN and the infinities have a mantissa of ±2^126.
 ///
 /// So the mantissa always has the sign, and only a zero has a mantissa of 0. Arithmetic for narrow numbers checks that

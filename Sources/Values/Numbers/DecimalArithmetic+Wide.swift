@@ -1,5 +1,7 @@
-/// The slow path of `numeric` arithmetic. It runs if an operand or the result is not *narrow*, which means finite and
-/// at most 38 digits long. NaN and the infinities behave as in PostgreSQL.
+/// SQL's `numeric` is normally computed in 128-bit integers, which suffice for *narrow* numbers: those that are finite
+/// and have at most 38 digits. This file is the slow path for sums, products, quotients, roots, rounding and
+/// comparisons whose operand or result is not narrow. It computes longer ("wide") numbers with ``BigInteger``, and
+/// treats NaN and the infinities as PostgreSQL does. `otherForm` in a name means any number that is not narrow.
 extension Decimal {
     /// The most digits after the point of a quotient, a root, a logarithm or a power.
     package static let scaleShownMax = 1000

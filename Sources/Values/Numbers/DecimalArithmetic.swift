@@ -136,7 +136,7 @@ extension Decimal {
     private static func narrowProduct(_ a: Decimal, _ b: Decimal) -> Decimal? {
         let scale = a.scale &+ b.scale
         let (product, overflow) = a.mantissa.magnitude.multipliedReportingOverflow(by: b.mantissa.magnitude)
-        // A mark plus a scale, or two marks, never give a valid scale.
+        // Numbers that are not narrow have special scales. A sum that involves such a scale is never a valid scale.
         guard !overflow, UInt32(bitPattern: scale) <= 38 else { return nil }
         return Decimal(negative: (a.mantissa < 0) != (b.mantissa < 0), magnitude: product, scale: scale)
     }

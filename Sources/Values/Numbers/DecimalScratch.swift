@@ -1,7 +1,8 @@
 import Glibc
 
-/// Temporary memory, one for each thread, for the digits of wide numbers that no column owns yet. A wide number has
-/// more than 38 digits, so its ``Decimal`` only points to a block of digits, which somebody must own and free.
+/// A `numeric` with more than 38 digits (a "wide" number) does not fit into a ``Decimal``, which then only points to a
+/// block of digits without owning it. When arithmetic produces such a number, something must own the block until the
+/// number is copied into a column. This per-thread arena does that, and frees its blocks when a scope ends.
 ///
 /// Call any function that may compute such numbers within ``scoped(_:)``. A number that is needed afterwards must be
 /// stored in a column before that call returns.

@@ -1,8 +1,9 @@
 import Glibc
 
-/// Trigonometry in degrees, exact where the result is exact (`sind(30) = 0.5`). It uses the reductions and scalings of
-/// PostgreSQL's float.c: within the first quadrant, separately below and above 45°, and relative to the value that must
-/// be exact.
+/// The trigonometry behind SQL's `sind`, `cosd` and similar functions, which work in degrees. Simply converting to
+/// radians would give 0.49999999999999994 for `sind(30)`, where PostgreSQL gives exactly 0.5. So this follows
+/// PostgreSQL's float.c: it reduces the angle to the first quadrant, treats that quadrant's lower and upper part
+/// separately, and scales each result relative to the value that must be exact.
 package enum DegreeAngles {
     private static let radiansPerDegree = Double.pi / 180
     private static let sine30 = sin(30 * radiansPerDegree)

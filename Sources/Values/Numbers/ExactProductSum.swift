@@ -1,4 +1,6 @@
-/// The exact sum of products of two finite doubles, for variances and regressions.
+/// Variances and regressions need sums such as Σx·y. A view updates those sums as rows are inserted and deleted, and
+/// with ordinary doubles the rounding errors would pile up and depend on the order of the rows. This type sums products
+/// of two finite doubles exactly, so that deleting a row (a negative `weight`) undoes its insertion.
 ///
 /// A product is an integer of at most 106 bits times a power of two. Each sum keeps one 256-bit integer at a fixed
 /// exponent that suits its first product. Products that do not fit there are added to an integer of any size.

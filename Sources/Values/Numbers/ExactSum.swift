@@ -1,9 +1,10 @@
-/// Exact sums of doubles, rounded once when read.
+/// A view updates `sum(x)` as rows are inserted and deleted. With ordinary doubles, the result would depend on the
+/// order of the rows, and a deletion would leave rounding errors behind. This type sums doubles exactly, and rounds
+/// only when the sum is read. A value is added with a `weight`: its number of rows, which is negative for a deletion.
 ///
 /// A value is an integer mantissa times a power of two. Each sum keeps one 128-bit integer at an exponent that suits
 /// its values. Values that do not fit there exactly go to a wide accumulator that spans all doubles (a fixed-point
-/// register over the whole exponent range: U. Kulisch, "Very fast and exact accumulation of products", 2011). Both are
-/// exact, so the sum does not depend on order, and a retraction removes exactly what the insertion added.
+/// register over the whole exponent range: U. Kulisch, "Very fast and exact accumulation of products", 2011).
 package struct ExactSum {
     /// The integer is kept as two words, since arithmetic on `Int128` in generic code is slow.
     private var low: UInt64 = 0

@@ -1,10 +1,13 @@
 import Glibc
 
-/// A finite `numeric` of any size, for computations that need more than 38 digits.
+/// SQL's `numeric` allows far more than the 38 digits that fit into a ``Decimal``. A longer number is called "wide".
+/// This type is the form in which such numbers are computed: an integer of any size, and the number of digits after the
+/// point. The file also converts between this form and `Decimal`.
 ///
-/// Between computations it is stored in a block of bytes, little-endian and unaligned: a ``Decimal``'s mantissa
-/// (±2^126, 16 bytes) and scale (the mark of a wide number, 4), the scale (4), the number of limbs (4), and the limbs
-/// of the magnitude, least significant first. The block is part of the format of arrays.
+/// Between computations, a wide number is stored in a block of bytes to which its `Decimal` points. The block is
+/// little-endian and unaligned. It has a ``Decimal``'s mantissa (±2^126, 16 bytes), the special scale that marks a wide
+/// number (4 bytes), the true scale (4), the number of 32-bit limbs (4), and the limbs of the magnitude, least
+/// significant first. The block is part of the stored format of arrays.
 package struct WideDecimal {
     /// The digits as an integer.
     package var digits: BigInteger

@@ -1,7 +1,9 @@
 import Glibc
 
-/// Exponentials and logarithms of numbers of any size, in binary fixed point: an integer stands for its value times
-/// 2^-bits.
+/// The slow path of SQL's `exp`, `ln`, `log` and `power` for `numeric`. It runs when an operand or the result is not
+/// "narrow" (finite, with at most 38 digits). This type computes the series to any precision, in binary fixed point: an
+/// integer stands for its value times 2^-bits. The extension of `Decimal` below chooses the precision and the result's
+/// digits as PostgreSQL does, and handles NaN and the infinities.
 enum WideExponentials {
     /// Extra bits that absorb the errors of all steps.
     private static let guardBits = 64

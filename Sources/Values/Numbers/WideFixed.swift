@@ -1,5 +1,6 @@
-/// A signed binary fixed-point number with 192 bits before the point and 448 after it. The exponential functions of
-/// `numeric` use it for results of at most 38 digits. Near 1, results are exact to about 10^-100.
+/// SQL's `exp`, `ln`, `log` and `power` for `numeric` must be right to up to 38 digits, far more than a double has.
+/// They compute such results in this type: a signed binary fixed-point number with 192 bits before the point and 448
+/// after it, with arithmetic, an exponential and a logarithm. Near 1, results are exact to about 10^-100.
 struct WideFixed {
     private static let fractionLimbs = 7
     private static let limbCount = 10

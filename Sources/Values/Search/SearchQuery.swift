@@ -1,5 +1,6 @@
-/// A parsed `tsquery` of full-text search: a condition on the words of a document. A column stores the query as its
-/// ``text``.
+/// A value of PostgreSQL's full-text search type `tsquery`: a condition on the words of a document, such as
+/// `'fat' & ( 'cat' | 'rat' )`. A column stores the query as text. This type parses that text into steps that search
+/// functions can evaluate, and prints the steps in the canonical form (``text``).
 package struct SearchQuery: Sendable {
     package struct Term: Sendable {
         package var word: [UInt8]

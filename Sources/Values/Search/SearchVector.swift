@@ -1,5 +1,6 @@
-/// A parsed `tsvector` of full-text search: the words of a document, with their positions. A column stores the vector
-/// as its ``text``.
+/// A value of PostgreSQL's full-text search type `tsvector`: the words of a document with their positions, such as
+/// `'cat':3 'fat':2`. A column stores the vector as text. This type parses that text, sorts and merges the words, and
+/// prints them in the canonical form (``text``).
 package struct SearchVector: Sendable {
     package struct Position: Sendable {
         package var number: Int

@@ -1,4 +1,6 @@
-/// A time zone: its offsets from UTC over all time, from a TZif file (RFC 8536), a rule or a fixed offset.
+/// Converts between UTC and the local time of one time zone, as `timestamptz` values and `AT TIME ZONE` need. It knows
+/// the zone's offsets from UTC at all times. They come from a file of the system's time zone database (TZif, RFC 8536,
+/// which this file also parses), from a yearly rule, or from a fixed offset.
 package final class TimeZone: Sendable {
     package let name: String
     /// The times at which offsets begin, in seconds since 1970 UTC; ascending.

@@ -1,7 +1,9 @@
 import Glibc
 import Synchronization
 
-/// The time zones of the system's tzdata. Names ignore case; a zone is read when it is first named and then kept.
+/// Finds the ``TimeZone`` for a text that a user writes in `AT TIME ZONE` or `SET TIME ZONE`: a name such as
+/// `Europe/Berlin`, an abbreviation, an offset or a POSIX rule. Named zones come from the operating system's time zone
+/// database (tzdata). Names ignore case, and a zone's file is read on first use and then cached.
 package enum TimeZones {
     private static let directory = "/usr/share/zoneinfo"
 

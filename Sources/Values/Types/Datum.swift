@@ -5,9 +5,9 @@ package indirect enum Datum: Hashable, Sendable, Codable {
     case smallint(Int16)
     case integer(Int32)
     case bigint(Int64)
-    /// A number that is not wide.
+    /// A number with at most 38 digits, NaN or an infinity.
     case numeric(Decimal)
-    /// The block of a wide number; see ``WideDecimal``.
+    /// A number with more digits, in the binary form that ``WideDecimal`` describes.
     case wideNumeric([UInt8])
     case real(Float)
     case double(Double)
@@ -50,8 +50,8 @@ package indirect enum Datum: Hashable, Sendable, Codable {
 }
 
 extension Datum {
-    /// Whether the value contains a number with more than 38 digits. The oldest rules for reading records refuse such a
-    /// number.
+    /// Whether the value contains a number with more than 38 digits. Tables that were created with the oldest rules for
+    /// decoding records refuse such a number.
     package var hasWideNumeric: Bool {
         switch self {
         case .wideNumeric: true

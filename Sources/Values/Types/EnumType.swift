@@ -1,5 +1,6 @@
-/// One version of a type that `CREATE TYPE … AS ENUM` has defined. Its values are stored as texts, and the SQL compiler
-/// orders them by their position in `labels`.
+/// A user's enum type, as `CREATE TYPE mood AS ENUM ('sad', 'happy')` defines it, with the name and the labels that it
+/// has at one moment. A column of the type stores each label as plain text, and carries this description to check its
+/// values. The SQL compiler orders values by their position in `labels`.
 package struct EnumType: Hashable, Sendable, Codable {
     /// The type's id, which stays the same when the type is renamed or gets a new label.
     package var oid: UInt32

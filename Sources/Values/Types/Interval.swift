@@ -1,4 +1,5 @@
-/// A value of SQL's `interval`: months, days and microseconds, kept separately as in PostgreSQL.
+/// A value of SQL's `interval`: months, days and microseconds. As in PostgreSQL, they are kept separately, because the
+/// lengths of months and days vary. The file also has the constants of timestamps and dates, which are plain integers.
 package struct Interval: Hashable, Sendable, BitwiseCopyable, Codable {
     package var months: Int32
     package var days: Int32

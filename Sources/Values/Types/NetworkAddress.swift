@@ -1,6 +1,8 @@
 internal import Glibc
 
-/// An `inet` or a `cidr`: an address of IPv4 or IPv6, and how many of its first bits name the network.
+/// A value of PostgreSQL's types `inet` and `cidr`, such as `192.168.0.1/24`: an IPv4 or IPv6 address, and how many of
+/// its first bits name the network. Columns store such values as text. This type parses and prints that text, and does
+/// the bit arithmetic for SQL's network functions.
 package struct NetworkAddress: Equatable {
     package var bits: UInt128 = 0
     /// The number of bits in the address: 32 for IPv4, and 128 for IPv6.

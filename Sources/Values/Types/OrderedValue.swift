@@ -1,11 +1,13 @@
-/// A fixed-width value with SQL's order, and an order of encodings for values that SQL calls equal but prints
-/// differently.
+/// SQL calls some values equal although they print differently, such as `1.0` and `1.00`, or `0.0` and `-0.0`. When a
+/// result shows one of several equal values, as `min` does, the choice must not depend on the order in which the rows
+/// arrived. So each fixed-width type has two comparisons here: SQL's order, and an order of "encodings" that breaks
+/// such ties.
 package protocol OrderedValue: FixedWidthValue {
     /// −1, 0 or 1 by SQL's order.
     static func order(_ a: Self, _ b: Self) -> Int
 
-    /// Returns −1, 0 or 1 by the encoding, for values that ``order(_:_:)`` calls equal. Of such values, results show
-    /// the least.
+    /// Returns −1, 0 or 1 for two values that ``order(_:_:)`` calls equal. Among equal values, a result shows the one
+    /// that is least in this order.
     static func encodingOrder(_ a: Self, _ b: Self) -> Int
 }
 

@@ -1,6 +1,9 @@
-/// A type of another database that Dataprism lacks. Its values are held as the texts that the database prints, and any
-/// text is accepted. The type tells the binder which comparisons of these texts give the database's results.
-/// See `docs/decisions/0137-captured-rows-and-types.md`. This is a stored format.
+/// A table that mirrors a PostgreSQL or MySQL table (the "upstream" database) may have a column of a type that
+/// Dataprism lacks. Such a column holds the texts that the database prints, and accepts any text. Comparing those texts
+/// may not give the database's results: an enum, for example, sorts by its labels' positions. This value records the
+/// original type, so that the SQL compiler knows which comparisons are faithful.
+///
+/// This is a stored format. See `docs/decisions/0137-captured-rows-and-types.md`.
 package struct UpstreamType: Hashable, Sendable, Codable {
     /// The raw value is the type's name in SQL.
     package enum Kind: String, Sendable, Codable {

@@ -1,5 +1,6 @@
-/// Reads a stored `real[]` without NULLs as a pgvector `vector`, and computes distances between vectors. It borrows the
-/// column's bytes, like ``ArrayBytes``.
+/// Dataprism supports pgvector's type `vector`, which holds embeddings for similarity search, and stores it as a
+/// `real[]` without NULLs. This type validates such a value, computes distances between two vectors, and converts the
+/// text form `[1,2,3]`. It reads the column's bytes in place, so it is valid only as long as the column.
 package struct VectorBytes {
     private let values: UnsafeRawPointer
     package let count: Int

@@ -1,10 +1,12 @@
 import Glibc
 
-/// Cooperative yielding and cancellation for SQL functions that can work for a long time on one row. Such a function
-/// lets the thread's other work run, and ends early once nobody waits for its result.
+/// Some SQL functions can work for a long time on one row, such as a power with thousands of digits. That must not
+/// block the thread's other work, or go on after the query is cancelled. So such a function regularly asks ``isOver``,
+/// which lets the other work run and says whether to give up.
 ///
-/// The caller of functions sets a flag for its thread (``asking(_:_:)``), and the functions check it between parts of
-/// their work. Without a flag, they work to their end. The result is thrown away if the work ended early.
+/// The code that calls SQL functions first installs a ``StopFlag`` for its thread (``asking(_:_:)``), and `isOver`
+/// checks that flag. Without a flag, the functions work to their end. The result is thrown away if the work ended
+/// early.
 package enum LongWork {
     /// The key of the thread's flag.
     private static let key: pthread_key_t = {
@@ -52,7 +54,7 @@ package enum LongWork {
         }
     }
 
-    /// - Throws: 57014 if the work is over.
+    /// - Throws: the error `queryCanceled` (57014) if the work has been cancelled.
     package static func check() throws(RowFailure) { if isOver { throw over } }
 
     package static let over = RowFailure(.queryCanceled, "canceling statement due to user request or time limit")
@@ -82,7 +84,7 @@ package enum LongWork {
             return false
         }
 
-        /// - Throws: 57014 if the work is over.
+        /// - Throws: the error `queryCanceled` (57014) if the work has been cancelled.
         @inline(__always)
         package mutating func spend(_ bytes: Int) throws(RowFailure) { if isOver(after: bytes) { throw LongWork.over } }
     }

@@ -1,5 +1,9 @@
-/// A cancellation flag, which tells an operator that its work is no longer needed. An operator's flag also follows the
-/// *common* flag, which all operators of a worker share, and which carries the worker's callbacks.
+/// A worker thread runs many operators, the steps of views and queries, and one of them may compute for a long time.
+/// Such an operator checks its `StopFlag` between parts of its work. The check lets the thread's other work run, and
+/// tells the operator whether its result is no longer needed.
+///
+/// Each operator has its own flag, which is linked to one *common* flag of the worker. Setting the common flag stops
+/// all operators. The common flag also carries the callbacks through which an operator reaches the worker.
 package final class StopFlag {
     /// The flag for all operators of the worker.
     private let common: StopFlag?
@@ -9,7 +13,8 @@ package final class StopFlag {
     /// Ends the views or the query of the running operator, for the given reason. Only the common flag has it.
     package var refuse: ((String) -> Void)?
 
-    /// Called when a loop of the running operator has used up its budget for the epoch. Only the common flag has it.
+    /// Called when a loop of the running operator has used up its budget for the epoch (the current step of the
+    /// pipeline). Only the common flag has it.
     package var overrun: (() -> Void)?
 
     package init(common: StopFlag? = nil) { self.common = common }

@@ -1,6 +1,8 @@
 import Glibc
 
-/// A `jsonb` value or a part of one in memory. It is borrowed, so it is valid only as long as its column.
+/// SQL's `jsonb` values are stored in a binary form, in which a member or an element can be found without parsing. This
+/// type reads, compares and prints one such value, or a part of one (a "node"). It points into the column's memory, so
+/// it is valid only as long as the column.
 ///
 /// The form is canonical: values that print the same have the same bytes. A node is one tag byte, followed by:
 /// - for null, false and true: nothing.

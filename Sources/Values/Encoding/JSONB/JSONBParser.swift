@@ -1,4 +1,5 @@
-/// Reads JSON text (RFC 8259, as strictly as PostgreSQL) into the form of ``JSONB``.
+/// Parses JSON text into ``JSONB``, the binary form in which SQL's `jsonb` values are stored. It can also just check
+/// that a text is valid JSON. It follows RFC 8259, as strictly as PostgreSQL does.
 package struct JSONBParser {
     private let text: UnsafeBufferPointer<UInt8>
     private var position = 0
@@ -61,8 +62,9 @@ package struct JSONBParser {
 
     /// Returns where the JSON value at the start of the text ends, and ignores what follows the value.
     ///
-    /// This is for the answers of a node. They wrap values that are already nested as deeply as ``depthMax`` allows,
-    /// and their messages may quote any character, so both are accepted here.
+    /// This is for a client that reads the JSON responses of a Dataprism node. A response wraps values that may already
+    /// be nested as deeply as ``depthMax`` allows, and its messages may quote any character. So deeper nesting and
+    /// `\u0000` are accepted here.
     static func endOfFirstValue(in text: UnsafeBufferPointer<UInt8>) throws(RowFailure) -> Int {
         var parser = JSONBParser(text)
         parser.writesNumbers = false

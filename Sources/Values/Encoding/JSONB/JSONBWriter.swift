@@ -1,5 +1,5 @@
-/// Writes one value in the form of ``JSONB``, from left to right. Containers are begun before their contents and ended
-/// after them.
+/// Builds one SQL `jsonb` value in its stored binary form (``JSONB``), for the JSON parser and for functions that make
+/// JSON. The caller writes the value from left to right, as in `beginObject()`, `key("a")`, `null()`, `endObject()`.
 ///
 /// In an object, each value follows its ``key(_:)``. If a key is repeated, the last value counts, as in PostgreSQL.
 package struct JSONBWriter {

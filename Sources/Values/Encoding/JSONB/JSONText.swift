@@ -1,5 +1,6 @@
-/// A `json` value or a part of one: valid JSON exactly as it was written, from its first byte to its last. It is
-/// borrowed.
+/// Unlike `jsonb`, SQL's type `json` keeps a value's text exactly as it was written. This type reads such a text, or a
+/// part of it, in place: it tells the value's kind, and walks through elements and members. The text must be valid
+/// JSON, and must outlive this value. The file also writes SQL values as JSON text, as PostgreSQL's `to_json` does.
 package struct JSONText {
     package typealias Bytes = UnsafeBufferPointer<UInt8>
 
@@ -14,7 +15,8 @@ package struct JSONText {
         bytes = Bytes(rebasing: text[start..<end])
     }
 
-    /// Finds the value at the start of a node's answer, and throws if the answer does not begin with valid JSON.
+    /// Finds the value at the start of a Dataprism node's response, and throws if the response does not begin with
+    /// valid JSON.
     package init(startOf answer: Bytes) throws(RowFailure) {
         let end = try JSONBParser.endOfFirstValue(in: answer)
         self.init(Bytes(rebasing: answer[..<end]))
