@@ -652,8 +652,6 @@ package actor WorkerActor {
         return main.copyFeed?.sendMore(of: main.shards, asOf: epoch, room: room) == true
     }
 
-    // MARK: Status
-
     package func sinkTotals() -> [RelationID: SinkTotals] {
         guard let dataflow = dataflows.first(where: { $0.id == .main }) else { return [:] }
         return dataflow.sinks.mapValues { SinkTotals(rows: $0.rowCount, checksum: $0.checksum) }

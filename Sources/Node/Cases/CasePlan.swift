@@ -8,7 +8,6 @@ internal import Reading
 internal import Releases
 internal import SQL
 internal import Session
-internal import Session
 internal import SystemTables
 
 /// One of a user's test cases for `dataprism test`, compiled so that it is ready to run. A ``CaseFile`` has the case as
