@@ -98,6 +98,7 @@ package actor SQLSession {
     var configured: SettingChanges?
     /// The subscriptions of the session's `LISTEN` statements, by channel.
     var channels: [String: Listening] = [:]
+    package var channelNames: [String] { channels.keys.sorted() }
     var drawn: DrawnNumbers = DrawnNumbers()
     /// The advisory lock calls of the running query, or nil if the query cannot use advisory locks.
     var lockCalls: LockCalls?

@@ -47,7 +47,11 @@ extension SystemFunction {
             return { (_: [Datum]) throws(RowFailure) -> any Cell in start }
         },
         constant("pg_is_in_recovery() bool", .boolean(false)),
-        constant("pg_listening_channels() text[]", .array([], .text)),
+        SystemFunction(signature: signature("pg_listening_channels() text[]")) {
+            (context: SystemContext) async throws(SessionError) -> Body in
+            let names: [String] = await context.session.channelNames
+            return { (_: [Datum]) throws(RowFailure) -> any Cell in names }
+        },
         constant("getdatabaseencoding() name", .text("UTF8")),
         plain("pg_encoding_to_char(int4) name") { _, given in
             given[0].whole == 6 ? "UTF8" : given[0].whole == 0 ? "SQL_ASCII" : ""
@@ -96,7 +100,7 @@ extension SystemFunction {
                 if object.givenOID != nil { return nil }
                 throw RowFailure(.invalidCatalogName, "database \"\(object.string)\" does not exist")
             }
-            if word == "TEMP" || word == "TEMPORARY" { return false }
+            if word == "TEMP" || word == "TEMPORARY" { return true }
             return word == "CREATE" ? seen.may(role, createIn: nil) : try known(word, "CONNECT")
         },
         right("has_function_privilege", 2) { (seen, role, object, word) throws(RowFailure) in

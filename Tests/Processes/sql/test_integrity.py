@@ -294,6 +294,7 @@ def test_sequences_and_notifications(db, postgres):
         both.run(SEQUENCES)
     db.execute("CREATE TABLE t (id int PRIMARY KEY); CREATE MATERIALIZED VIEW big AS SELECT id FROM t WHERE id > 9")
     db.execute("LISTEN big; LISTEN t; UNLISTEN t")
+    assert db.execute("SELECT pg_listening_channels(), has_database_privilege('dataprism', 'TEMP')").fetchall() == [("big", True)]
     db.execute("INSERT INTO t VALUES (10)")
     heard, = db.notifies(timeout=PATIENCE_SECONDS, stop_after=1)
     assert heard.channel == "big" and heard.payload
