@@ -76,7 +76,9 @@ enum ModifierFunctions {
         Interval(months: a.months, days: a.days, microseconds: TypeModifier.round(a.microseconds, to: Int(digits)))
     }
 
-    /// The second argument is the raw value of the last ``IntervalFields/Field``.
+    /// Casts to a type such as `interval day to minute`, by dropping all units smaller than the type's last field, here
+    /// the seconds. The second argument is that field, as the raw value of an ``IntervalFields/Field``. For a type that
+    /// ends in seconds, the third argument says to how many fractional digits they are rounded.
     private static let intervalFields = RowKernels.value(
         "cast_fields", [.interval, .integer, .integer], .interval, "Without what is shorter than the type's last field."
     ) { (row) throws(RowFailure) -> Interval? in

@@ -7,7 +7,8 @@ internal import Synchronization
 // of which is one file's range of offsets in one partition of a topic (a table's part of the log). The index is itself
 // stored in the log, so that all nodes share it.
 
-/// The archived segments of one topic, and the description of its Iceberg table.
+/// The archived segments of one topic. The archive also presents a topic's Parquet files as an Apache Iceberg table, so
+/// that other tools can query them, and this type has that table's columns too.
 package struct ArchivedTopic: Sendable {
     /// Everything about the topic but its segments. This is a stored format.
     package struct Head: Sendable, Codable, Equatable {
@@ -18,8 +19,8 @@ package struct ArchivedTopic: Sendable {
         /// The columns of the topic's Iceberg table, and the highest id that a column has ever had.
         package var fields: [LakeField] = []
         package var lastID: Int = 0
-        /// By partition, the offsets that were erased while no table read the topic. Kafka may still have these
-        /// records.
+        /// By partition, the offsets of records that a user had erased while no table read the topic. Kafka may still
+        /// have these records, so the offsets are kept here, and the records are blanked when they are archived.
         package var erased: [Int: [Range<Int64>]]?
 
         package init(folder: String, topic: String) { (self.folder, self.topic) = (folder, topic) }
@@ -57,7 +58,8 @@ package final class ArchiveIndex: Sendable {
         /// Discards all earlier changes. The rest of the same append restates the index in fewer records.
         case restart
         case head(ArchivedTopic.Head)
-        /// Consecutive segments of a partition, which replace the existing segments that they overlap.
+        /// Adds consecutive segments of a partition (`stretches`), which replace the existing segments that they
+        /// overlap.
         case put(folder: String, stretches: [ArchiveSegment])
         case expire(folder: String, partition: Int, below: Int64)
         case forget(folder: String)
@@ -99,7 +101,8 @@ package final class ArchiveIndex: Sendable {
     }
 
     package static let partition: TopicPartition = TopicPartition("_dataprism.archive", 0)
-    /// The most segments in one record. Also, the index is not compacted while it has fewer changes than this.
+    /// This number serves as two limits: the most segments in one record, and the number of superfluous changes that
+    /// are tolerated before the index is compacted.
     private static let countMax: Int = 256
 
     private let log: any EventLog
@@ -157,6 +160,8 @@ package final class ArchiveIndex: Sendable {
     /// again.
     package func append(_ change: Change, with writer: any LogWriter) async throws(LogError) {
         let before: State = state
+        // Compact once the changes outnumber, by more than `countMax`, a rough count of what the index holds: one for
+        // each segment, one for each partition, and two for each topic that has segments.
         let restarts: Bool =
             before.changes
             > before.all.values.reduce(Self.countMax) { $1.segments.values.reduce($0 + 2) { $0 + $1.count + 1 } }

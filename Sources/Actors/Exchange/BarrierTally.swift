@@ -12,10 +12,14 @@ internal import Dataflow
 /// tells a node how many barriers to wait for, and which stage comes next. So a barrier costs two messages (*notes*)
 /// for each node, and one for each pair of nodes with rows.
 ///
+/// A dataflow runs in *steps*, and each step has several stages with barriers between them. Stages without rows are
+/// skipped: at a barrier, each worker names the first stage for which it has work or has sent rows (`next`), and all
+/// workers continue with the lowest of these stages.
+///
 /// Nodes are numbered as the members of the ``Placement``. A barrier must not overtake the rows that were sent before
 /// it.
 package struct BarrierTally: Sendable {
-    /// Identifies one barrier in one step of a dataflow.
+    /// Identifies one barrier: the boundary between two stages. `number` tells apart the barriers of one step.
     package struct Edge: Hashable, Sendable {
         package var dataflow: DataflowID
         package var step: Int64
@@ -47,7 +51,8 @@ package struct BarrierTally: Sendable {
     package struct Effects: Sendable {
         /// The notes to send, by the receiving node.
         package var notes: [Int: [Note]] = [:]
-        /// The barriers whose rows have all reached this node's workers, each with the lowest next stage of any worker.
+        /// The barriers whose rows have all reached this node's workers, each with the stage with which all workers
+        /// continue.
         package var complete: [(edge: Edge, next: Int)] = []
 
         package init() {}
@@ -75,7 +80,8 @@ package struct BarrierTally: Sendable {
     private let collector: Int
     private let workers: Int
     private var dataflows: [DataflowID] = []
-    /// Each dataflow has one or two open barriers.
+    /// The barriers that are not complete on this node. A dataflow has at most two, because a faster node can be one
+    /// barrier ahead, but cannot pass that barrier without this node.
     private var progress: [Progress] = []
     private var collected: [Edge: Collected] = [:]
 

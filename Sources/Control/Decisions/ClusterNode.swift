@@ -2,19 +2,24 @@ package import Cluster
 package import Log
 
 /// A process in a cluster must join it, notice failed nodes, help to elect a coordinator, and follow each new
-/// assignment of the work (a generation). This state machine makes all of these decisions for one process, and composes
-/// the health report that the process sends to the others. It does no I/O, so that tests can simulate whole clusters.
-/// The control log is the ordered list of the cluster's decisions, and an incarnation is one membership of the process,
-/// from its join to its end.
+/// assignment of the work (a *generation*). This state machine makes all of these decisions for one process, and
+/// composes the health report that the process sends to the others. It does no I/O, so that tests can simulate whole
+/// clusters.
 ///
-/// It joins four state machines: ``NodeLifecycle`` joins and leaves the cluster, `Membership` detects failed nodes,
-/// ``GenerationGate`` refuses the messages of old generations, and ``CoordinatorDecisions`` elects the coordinator and
-/// assigns the work. The caller reads logs and sockets, passes what it finds to ``handle(_:controlState:now:using:)``,
-/// and carries out the returned effects in order. It also sends ``Event/tick`` when ``deadline`` has come.
+/// It combines four smaller state machines:
+/// - ``NodeLifecycle`` joins and leaves the cluster. The time from one join to its end is an *incarnation*.
+/// - `Membership` detects failed nodes.
+/// - ``GenerationGate`` refuses the messages of old generations.
+/// - ``CoordinatorDecisions`` elects the coordinator and assigns the work. A *term* is one coordinator's time in
+///   office.
 ///
-/// Control records and heartbeats must arrive in the order of their topics, each once, and every event comes with the
-/// control state up to that event. A restarted process begins with a new value. Nothing here needs to be durable,
-/// because only what is read back from the log counts.
+/// The caller reads logs and sockets, passes what it finds to ``handle(_:controlState:now:using:)``, and carries out
+/// the returned effects in order. It also sends ``Event/tick`` when ``deadline`` has come.
+///
+/// Nodes agree through the *control log*, the shared, ordered list of the cluster's decisions, whose records add up to
+/// the *control state*. Control records and heartbeats must arrive in the order of their topics, each once, and every
+/// event comes with the control state up to that event. A decision takes effect only once its record has been appended
+/// and read back. So this value need not be durable, and a restarted process begins with a new one.
 package struct ClusterNode: Sendable {
     package enum Event: Sendable {
         /// The control log has a new accepted record. If it begins a generation, messages of earlier generations are
@@ -23,7 +28,7 @@ package struct ClusterNode: Sendable {
         /// The control log was read up to the end that it had at `began`. `committed` is the newest epoch that queries
         /// see on this node.
         case read(began: Instant, committed: Epoch)
-        /// A heartbeat from the coordinator of this term was read.
+        /// A heartbeat, the sign of life of the coordinator of this term, was read from the log.
         case signed(term: Term)
         /// A question was read: is the coordinator of this term still there?
         case asked(term: Term)
@@ -36,12 +41,15 @@ package struct ClusterNode: Sendable {
         case closed(NodeName)
         /// The connector tasks that the catalog needs.
         case tasks([String])
-        /// This node drives the generation and cannot continue it, for this reason. A new generation is needed.
+        /// This node is the generation's *driver*, and cannot continue the generation, for this reason. A new
+        /// generation is needed. The driver begins and commits the pipeline's steps (epochs). It is the node that was
+        /// the coordinator when the generation began.
         case broke(generation: Generation, reason: String)
-        /// This node drives a generation, and one of its nodes does not answer, although gossip considers it alive.
+        /// This node is the driver, and a node of the generation does not answer, although the failure detector
+        /// considers that node alive.
         case unreported(NodeID)
-        /// The move that the last assignment asked for is prepared. The assignment's record was held back, not
-        /// appended.
+        /// The caller did not append the last assignment of work, because it first had to prepare for moving state, by
+        /// taking a fresh snapshot. That preparation is over, so the assignment can be decided again.
         case prepared
         /// The answer to ``Effect/measure``.
         case measured(ClusterLoad)
@@ -57,8 +65,8 @@ package struct ClusterNode: Sendable {
         /// Append to the control log. The record counts once it is read back as accepted. If it is lost, this effect
         /// comes again.
         case append(ClusterRecord)
-        /// Append the present control state as a record that other nodes can start from. It counts once it is read back
-        /// as accepted.
+        /// Compact the control log: append the present control state as one record (a *fold*), from which other nodes
+        /// can start without reading earlier records. It counts once it is read back as accepted.
         case appendFold
         /// Delete the control log's records below this offset. A compacted state that was read back replaces them.
         case trim(below: Int64)
@@ -72,11 +80,16 @@ package struct ClusterNode: Sendable {
         case measure
         case gossip(MembershipMessage, to: NodeID)
         case memberChanged(NodeID, from: MemberStatus, to: MemberStatus)
+        /// This process has joined the cluster, and a new incarnation with this id begins.
         case began(NodeID)
+        /// This incarnation is over. Drop its work.
         case ended(NodeID)
+        /// The process cannot join under its name, for this reason. It will try again.
         case refused(String)
+        /// The process has left the cluster as it asked to, and may stop.
         case left
-        /// This generation was read back. Stop the work of earlier ones, then take part in this one, or drive it.
+        /// This generation was read back. Stop the work of earlier ones, then take part in this one, as its driver if
+        /// `driver` is this node.
         case adopted(Assignment, driver: NodeID?)
     }
 
@@ -131,7 +144,8 @@ package struct ClusterNode: Sendable {
         return min(lifecycle.deadline, membership.deadline, decisions.deadline)
     }
 
-    /// Whether an answer may be sent now. See ``NodeLifecycle/holdsLease(now:)``.
+    /// Whether this node may answer queries and other requests now. It may not if it is no member, or has not read the
+    /// control log lately, because its knowledge may then be out of date. See ``NodeLifecycle/holdsLease(now:)``.
     package func holdsLease(now: Instant) -> Bool { lifecycle.holdsLease(now: now) }
 
     /// Handles one event, and returns the effects that the caller must carry out in order.
@@ -148,6 +162,7 @@ package struct ClusterNode: Sendable {
         case .membership(let message):
             let known: SelfReport? = membership?[message.sender.name]?.vitals.report
             suggest(.received(message), &context, using: &rng)
+            // The sender's health report has changed. `.look` makes the coordinator's logic review the cluster.
             if known != nil, known != message.vitals.report { decide(.look, &context, using: &rng) }
         case .undeliverable(let sequence): suggest(.undeliverable(sequence: sequence), &context, using: &rng)
         case .refused(let sequence): suggest(.refused(sequence: sequence), &context, using: &rng)
@@ -246,6 +261,7 @@ package struct ClusterNode: Sendable {
     private mutating func read(
         began: Instant, committed: Epoch, _ context: inout EventContext, using rng: inout some RandomNumberGenerator
     ) {
+        // `.folded` tells the lifecycle that the control state includes all records up to the log's end.
         live(.folded(began: began), &context, using: &rng)
         list(&context, using: &rng)
         vitals.committedEpoch = committed.rawValue
@@ -259,6 +275,7 @@ package struct ClusterNode: Sendable {
         renewReport(&context, using: &rng)
     }
 
+    /// Gives the failure detector the list of registered nodes, if the control state is newer than its last list.
     private mutating func list(_ context: inout EventContext, using rng: inout some RandomNumberGenerator) {
         guard let version = membership?.version, version < context.controlState.version else { return }
         let listed = context.cluster.registrations.map { Membership.Listed(node: $0.node, description: $0.description) }
@@ -267,7 +284,7 @@ package struct ClusterNode: Sendable {
 
     // MARK: Lifecycle
 
-    /// Passes an event to the ``NodeLifecycle``, and collects its effects.
+    /// Handles joining and leaving: passes an event to the ``NodeLifecycle``, and collects its effects.
     private mutating func live(
         _ event: NodeLifecycle.Event, _ context: inout EventContext, using rng: inout some RandomNumberGenerator
     ) {
@@ -301,7 +318,8 @@ package struct ClusterNode: Sendable {
 
     // MARK: Membership
 
-    /// Passes an event to the failure detector, and collects its effects.
+    /// Passes an event to the failure detector, and collects its effects. The detector only *suggests* which nodes have
+    /// failed, and ``CoordinatorDecisions`` decides what follows.
     private mutating func suggest(
         _ event: Membership.Event, _ context: inout EventContext, using rng: inout some RandomNumberGenerator
     ) {

@@ -5,8 +5,9 @@ package import Log
 /// input that queries have already seen. So each epoch has this record in the topic `_dataprism.epochs`, which fixes
 /// for ever that the epoch covers the records below its frontier (one offset for each partition).
 ///
-/// The record is durable before any query is answered at that epoch. For a virtual topic, whose records are not stored
-/// in the log, only this record fixes the end. `EpochLog` says how the record is stored.
+/// The record is durable before any query is answered at that epoch. A *virtual* topic is read in place from another
+/// system, so the log has none of its records, and only this record says how far that topic was read. `EpochLog` says
+/// how the record is stored.
 package struct EpochRecord: Hashable, Sendable, Codable {
     package var epoch: Epoch
     package var frontier: Frontier
@@ -14,11 +15,12 @@ package struct EpochRecord: Hashable, Sendable, Codable {
     package var controlVersion: Int64
     /// The number of the assignment of work to nodes. It is 1 as long as there is one node.
     package var generation: Generation
-    /// The number of the coordinator's writer in the log. A record with a lower term than an earlier one does not
-    /// count.
+    /// Identifies the writer of this record. The number rises whenever another writer takes over committing the epochs.
+    /// So a record with a lower term than an earlier record comes from a replaced writer, and does not count.
     package var term: Term
-    /// Relations that are being built. After a restart they are backfilled again, so that they do not hold up others.
-    /// nil if there are none.
+    /// The relations whose first rows were still being computed (backfilled), or nil if there are none. A restart gives
+    /// them a separate backfill again. If they were recovered together with the finished relations, those would have to
+    /// wait for them.
     package var building: [RelationID]?
     /// The pipeline's time in this epoch: that of the last clock record (tick) below the frontier. It is stored because
     /// old ticks are deleted. It is nil without a tick, and in records of earlier versions of Dataprism.

@@ -1,6 +1,6 @@
 /// A histogram of durations, from which status reports take quantiles such as the 99th percentile without keeping every
-/// sample. Its fixed buckets reach from 1 µs to over an hour. Each bucket is about 19 % wider than the one before, so
-/// four buckets double the duration.
+/// sample. Its fixed buckets reach from 1 µs to over an hour. The range from each power of two to the next is split
+/// into four buckets of equal width: 64 to 127 µs, for example, into buckets that begin at 64, 80, 96 and 112 µs.
 package struct LatencyHistogram: Sendable, Hashable, Codable {
     package private(set) var counts: [Int64] = Array(repeating: 0, count: Self.bucketCount)
     package private(set) var count: Int64 = 0

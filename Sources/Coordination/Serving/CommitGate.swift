@@ -6,8 +6,10 @@ internal import Synchronization
 /// is an offset for each partition. The wait ends when an epoch (a numbered step of the pipeline) that has read up to
 /// these offsets is committed.
 ///
-/// ``Served`` calls ``commit(_:isOpen:)`` for each epoch, and any thread may call ``wait(for:atMost:)``. A wait
-/// succeeds only while the gate is open, which means that queries may see the epoch. ``close()`` ends all waits.
+/// ``Served``, which tracks the epoch that this node's queries see, calls ``commit(_:isOpen:)`` for each epoch. Any
+/// thread may call ``wait(for:atMost:)``. A wait succeeds only while the gate is *open*, which means that the node has
+/// rows to serve. It has none before its first epoch, or after it has discarded its rows, and waits then go on. In
+/// contrast, ``close()`` is final, and fails all waits.
 final class CommitGate: Sendable {
     struct Committed: Sendable {
         var epoch: Epoch
@@ -21,7 +23,9 @@ final class CommitGate: Sendable {
 
     private struct State {
         var frontier = Frontier()
+        /// Whether queries may see the epoch of `frontier`. This can change back and forth.
         var isOpen = false
+        /// Whether ``close()`` was called. This is not the opposite of `isOpen`.
         var isClosed = false
         var waiters: [Int: Waiter] = [:]
         var cancelled: Set<Int> = []
@@ -29,7 +33,8 @@ final class CommitGate: Sendable {
     }
 
     private let state = Mutex(State())
-    /// Notified when a task begins to wait, so that the driver can start the next epoch sooner.
+    /// Notified when a task begins to wait, so that the driver (the node that begins and commits the epochs) can start
+    /// the next epoch sooner.
     let demand = AsyncSignal()
 
     /// Sets the committed frontier. If `isOpen`, queries may see it, and the waiters that it covers are resumed.

@@ -1,8 +1,10 @@
 internal import Actors
 internal import Log
 
-// Exports a snapshot as one file, which can be kept elsewhere and imported if the snapshot's own files are lost. The
-// file's header lets an import check that the snapshot belongs to the log.
+// A snapshot is the saved state of the pipeline's operators, from which a node starts without processing the whole
+// event log again. This file exports a snapshot as one file, which can be kept elsewhere and imported if the snapshot's
+// own files are lost. A snapshot fits only the event log whose records it was computed from, so the exported file has a
+// header with which an import checks that.
 
 /// The header of a ``SnapshotArchive``, which says which snapshot of which log it contains. This is a stored format.
 struct SnapshotLabel: Codable {
@@ -12,11 +14,12 @@ struct SnapshotLabel: Codable {
     /// The bytes of each of the manifest's files, in their order.
     var sizes: [Int]
     /// By partition, when the last record that the snapshot covers was appended. A log that was restored from a backup
-    /// keeps its identity, but may have other records at the same offsets.
+    /// keeps its identity, but may have other records at the same offsets. An import detects such a log by comparing
+    /// these times with the log's own.
     var times: [String: Int64]
 
     /// Whether the label is safe to import: it names only files inside the store, and its numbers are in the ranges
-    /// that nodes write.
+    /// that nodes write. For example, a node writes at most 64 files in a chain of incremental snapshots.
     var isValid: Bool {
         Self.isValid(manifest)
             && manifest.files.count <= 64 && sizes.count == manifest.allFiles.count
@@ -63,6 +66,7 @@ extension Snapshots {
         await control.readUpdates()
         let hold = ExportHold(try await hold(epoch, for: "an export"))
         let manifest = hold.held.manifest
+        // This second handle on the snapshot store has its own thread, so a long export does not delay new snapshots.
         let files = OutgoingFiles(try storeAside())
         let sizes: [Int]
         do throws(SnapshotError) {
@@ -89,12 +93,14 @@ extension Snapshots {
 
     func logIdentity() async throws(CoordinationError) -> String {
         guard let log = context.stored else { return "" }
+        // `once` calls the log without retrying, so that the client learns of a failure at once.
         return try await context.once { () async throws(LogError) in try await log.identity() }
     }
 
     /// Returns the values for ``SnapshotLabel/times``, as far as the log still has these records.
     func lastTimes(of manifest: SnapshotManifest) async throws(CoordinationError) -> [String: Int64] {
         let stored = Set(control.state.orderedTopics.filter(\.plan.origin.isStored).flatMap(\.partitions))
+        // The frontier says up to which offset of each partition the snapshot has read.
         guard let frontier: Frontier = control.state.frontier(of: manifest) else {
             throw CoordinationError(.refused, "the snapshot of epoch \(manifest.epoch) names no frontier; use another")
         }

@@ -1,7 +1,7 @@
 /// The state of an approximate count of distinct values, which needs far less memory than keeping every value. An
-/// earlier step hashes each value to one of a bounded number of *cells* (see ``SketchFunctions``). This class counts
-/// the distinct cells that each group has hit, from which the number of distinct values is estimated. Rows cannot be
-/// retracted.
+/// earlier step hashes each value to one of a bounded number of *cells* (see ``SketchFunctions``). This class only
+/// counts the distinct cells that each group has hit. A later step, the function `sketch_count`, estimates the number
+/// of distinct values from that count. Rows cannot be retracted.
 final class SketchState: AggregateState {
     private struct Group {
         var count: Int64 = 0
@@ -23,6 +23,8 @@ final class SketchState: AggregateState {
             words.insert(cell, at: place)
             count += 1
             guard count > Self.listedMax else { return }
+            // Turn the list into a bitmap. The highest cell goes first, so that the bitmap grows only once. Adding the
+            // cells again counts them twice, so the count is set back.
             for cell in exchange(&words, with: []).reversed() { add(cell) }
             count = Self.listedMax + 1
         }
@@ -53,6 +55,7 @@ final class SketchState: AggregateState {
 
     override func clear(_ slot: Int32) { change(slot) { $0 = Group() } }
 
+    /// Saves a group's state to a snapshot or loads it from one, depending on the direction of `bytes`.
     override func pass(_ slot: Int32, _ bytes: inout StateBytes) {
         change(slot) { group in
             bytes.pass(&group.count)

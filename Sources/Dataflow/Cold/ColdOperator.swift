@@ -9,18 +9,20 @@
 /// Keys with many rows (``LargeKeys``) and frequent keys (``HotKeys``) stay loaded in such an operator between batches.
 /// This class also sweeps the stores for state that has expired.
 final class ColdOperator: Operator {
+    /// Describes the operator that this one stands in for: its kind, its keys, and how to make an empty one.
     let shape: ColdShape
     let disk: ColdDisk
     private(set) var stores: [ColdStore]
-    /// The rows of this epoch, queued by input port. Within a key, insertions come first, so that the rows up to any
-    /// point would be a valid epoch.
+    /// The rows of this epoch, queued by input port. Except for upserts and joins, a key's insertions come before its
+    /// retractions. So a batch may end anywhere without retracting a row that has not been inserted yet.
     private var waiting: [Int: ColdStore] = [:]
     private var large: LargeKeys?
-    /// For an aggregate, the large keys that have taken rows but have not emitted their results yet. The results may be
-    /// as large as the keys.
+    /// For an aggregate, the large keys that have taken rows but have not emitted their results yet. A result, such as
+    /// that of `array_agg`, may be as large as all of its key's rows, so it is not emitted after every batch.
     private var unflushed: LargeKeys?
-    /// The frequent keys, in memory. nil if queries or other operators read the stores in each epoch, or if a key's
-    /// values are stored apart from the key.
+    /// The frequent keys, in memory. It is nil if queries or other operators read the stores in each epoch, because the
+    /// stores lack these keys. It is also nil if some state is stored by key and value (``ColdShape/valueColumns``),
+    /// and so cannot be loaded by the key alone.
     let hot: HotKeys?
     /// Set only if this operator replaces an upsert; see ``UpsertOperator/reader``.
     weak var reader: TableRows?
@@ -30,9 +32,11 @@ final class ColdOperator: Operator {
     /// the last step, and the number of rows that were stored at that step.
     private var sweep: (next: UInt64, rows: Int, stored: Int) = (0, 0, .max)
     private var watermarks: [RelationID: Int64] = [:]
-    /// The stored rows that ``announceRows()`` has set aside. The next epoch processes them before all other rows.
+    /// The stored rows that ``announceRows()`` has taken out of the store, so that they are emitted again as new rows.
+    /// The next epoch processes them as input, before all other rows.
     private var announced: ColdVersion?
-    /// The stores as they were when the keys of the present batch had not changed yet.
+    /// An immutable version of each store, from which the state of a batch's keys is read. Earlier batches have changed
+    /// only other keys since the versions were taken, so the versions are up to date for the present batch.
     private(set) var versions: [ColdVersion] = []
 
     override var lookup: TableLookup? {
@@ -93,8 +97,8 @@ final class ColdOperator: Operator {
     override func beginEpoch(watermarks: [RelationID: Int64]) { self.watermarks = watermarks }
 
     override func flush(_ emit: (Delta) -> Void) {
-        // State expires only at the end of the flush, because a view's old rows may arrive in the operator's first
-        // epoch.
+        // State expires only at the end of the flush. A new operator that reads an existing view may get all of the
+        // view's rows in its first epoch, however old they are, and these rows must still find the state.
         defer {
             hot?.review(stores)
             expire()
@@ -113,8 +117,10 @@ final class ColdOperator: Operator {
             refresh()
             var last: UInt64?
             do throws(StateError) {
+                // The closure processes one batch, and returns the number of rows that the next batch should have.
                 try input.scan(rows: min(batchRows, disk.batchRows)) { batch in
                     if stop?.endsWork() == true { return 0 }
+                    // If the previous batch ended within this batch's first key, that key's new state must be read.
                     if exchange(&last, with: batch.entries.last?.hash) == batch.entries[0].hash {
                         refresh()
                     } else {
@@ -124,12 +130,16 @@ final class ColdOperator: Operator {
                         hot?.release(to: stores)
                         refresh()
                     }
+                    // Keys that stay loaded go first: the large keys, and the frequent ("hot") keys.
                     let rows: Input = takeLarge(
                         takeHot(Input(batch: batch, codec: input.codec, port: port), emit), emit)
                     guard !rows.batch.entries.isEmpty else { return min(batchRows, disk.batchRows) }
+                    // A join has its own code for the remaining rows. Other operators first load the keys that have
+                    // just become frequent and process their rows. `take` then handles all other keys.
                     let bytes: Int =
                         shape.join.map { join(rows, $0, emit) } ?? admitHot(among: rows)
                         + take(takeHot(rows, emit), emit)
+                    // Size the next batch by how many bytes of state this batch had to read.
                     let fitting: Int = ColdVersion.batchBytes / (bytes / batch.entries.count + 1)
                     batchRows = min(max(fitting, 8), 4 * batchRows, disk.batchRows)
                     return batchRows
@@ -176,7 +186,8 @@ final class ColdOperator: Operator {
         return old.reduce(0) { $0 + $1.byteCount }
     }
 
-    /// Whether keys with many rows go to ``LargeKeys``.
+    /// Whether keys with many rows go to ``LargeKeys``. That cache writes changes through to the stores, so it needs an
+    /// operator that reports its changed rows in a *journal*.
     private var keepsLargeKeys: Bool { shape.hasJournals && lookup == nil }
 
     /// Processes the rows whose keys have many stored rows. Returns the other rows.
@@ -324,11 +335,14 @@ final class ColdOperator: Operator {
     }
 
     private func largeKeys(in range: ClosedRange<UInt64>) -> [UInt64] {
-        // A join's rows expire without the rest of their key.
+        // Each row of a join expires by itself. So a join's large key can be swept in pieces, and need not be loaded
+        // whole.
         let stored: [UInt64] = shape.join == nil ? versions.flatMap(\.runs).flatMap(\.largeKeys) : []
         return ColdCodec.keys((stored + (large?.keys ?? [])).filter(range.contains))
     }
 
+    /// Whether the state is exactly the rows that the operator has emitted. That depends only on the operator's kind
+    /// and settings, so an empty operator (`blank`) answers.
     override var showsWhatItReads: Bool { shape.blank.showsWhatItReads }
 
     override func showAll(_ emit: (Delta) -> Void) {
@@ -346,8 +360,8 @@ final class ColdOperator: Operator {
         versions = []
     }
 
-    /// Makes the next epoch emit all rows as if they were new; see ``UpsertOperator/announceRows()``. The table's
-    /// ``reader`` must follow this operator afterwards.
+    /// Makes the next epoch emit ("announce") all of a table's stored rows as if they were new; see
+    /// ``UpsertOperator/announceRows()``. The table's ``reader`` must follow this operator afterwards.
     func announceRows() {
         announced = stores[0].version
         stores[0] = stores[0].fork(nil)

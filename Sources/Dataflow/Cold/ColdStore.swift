@@ -2,8 +2,9 @@
 /// by the hashes of the keys.
 ///
 /// New rows are sorted into immutable *runs* in memory, and these runs are written to files. Each row has a *weight*:
-/// +1 inserts it and −1 deletes it, so a change needs no read. A *vnode* is a fixed range of hashes, by which keys are
-/// assigned to workers. Use a store only on its worker's thread.
+/// +1 inserts it and −1 deletes it, so a change needs no read. Keys are assigned to worker threads by *vnodes*, which
+/// are fixed ranges of hashes. The store counts and takes over rows by vnode, so that keys can move between workers.
+/// Use a store only on its worker's thread.
 package final class ColdStore {
     /// What a store is for.
     enum Use {
@@ -15,12 +16,17 @@ package final class ColdStore {
     }
 
     let disk: ColdDisk
-    /// The columns that form the key. They are the same in all *lists*, the kinds of rows that the store holds.
+    /// The columns that form the key. An operator's state may consist of several kinds of rows with different columns,
+    /// which the store keeps apart as numbered *lists*. An aggregate, for example, has its groups' sums in list 0, and
+    /// any rows that it must keep in further lists. The key has the same columns in all lists.
     let key: [Int]
     private let use: Use
     private var codec: ColdCodec = ColdCodec()
+    /// For each vnode, the sum of its rows' weights.
     private var counts: [Int64] = Array(repeating: 0, count: VNode.count)
+    /// The newest rows, not sorted yet. ``seal()`` turns them into a run.
     private var open: ColdBatch = ColdBatch()
+    /// The runs that are still in memory.
     private var young: [ColdPart] = []
     private let files: ColdFiles
     /// Secondary stores, such as indexes, that have some of this store's values in another order. Snapshots omit them.
@@ -57,7 +63,9 @@ package final class ColdStore {
         return other
     }
 
-    /// A store in which equal rows have equal entries. It is a copy if some rows were stored with earlier columns.
+    /// Returns a store in which all rows are encoded with the present columns. After ``reshaped(_:key:)``, old rows
+    /// still have their old encoding, so a deletion in the new encoding would not cancel them. If there are such rows,
+    /// the result is a converted copy. Otherwise it is this store.
     func withPresentColumns() -> ColdStore {
         guard !codec.earlier.isEmpty else { return self }
         let copy: ColdStore = fork(nil)
@@ -137,7 +145,9 @@ package final class ColdStore {
         }
     }
 
-    /// Takes over the runs of a version, or of some of its vnodes. The store must not have reset any of their keys.
+    /// Takes over the runs of a version, or of some of its vnodes, as this store's oldest runs. The store must not have
+    /// called ``replace(_:by:)`` for any of their keys, because that *resets* a key: it hides all older rows of the
+    /// key.
     func attach(_ version: ColdVersion, vnodes: [Bool]? = nil) {
         codec.join(version.codec)
         for vnode in counts.indices where vnodes?[vnode] != false { counts[vnode] += version.counts[vnode] }
@@ -169,7 +179,8 @@ package final class ColdStore {
         shrink()
     }
 
-    /// Rewrites the files to free space once most rows were deleted. The rewrite needs no room in the budget.
+    /// Rewrites the files to free space once most rows were deleted. The rewrite needs free space in the file system,
+    /// but may exceed the budget of `--state-disk`, because a full budget could otherwise never be freed.
     private func shrink() {
         guard use == .state, case let old = files.parts, old.byteCount > disk.bufferBytes,
             case let rows = rowCount, rows >= 0, old.keyCount > 3 * rows, !files.isCompacting
@@ -193,6 +204,7 @@ package final class ColdStore {
     private func flush() {
         guard !young.isEmpty else { return }
         do throws(StateError) {
+            // `checkSpace` checks only the file system's free space. `checkRoom` also checks the budget.
             if isOfTable { try disk.checkSpace(for: young.byteCount) } else { try disk.checkRoom(for: young.byteCount) }
             files.add(newer: try merge(young, to: try disk.makeFile()))
             young = []

@@ -1,16 +1,22 @@
 /// Filters rows by a condition on the clock, such as `time > now() - interval '1 hour'`.
 ///
-/// A row's own values determine the one span of time in which it passes. So a new row has either expired, or is
-/// visible, or is due later. The operator keeps the rows' future insertions and retractions in the order of their
-/// times.
+/// A row's own values determine the one span of time during which it satisfies the condition. So a new row has either
+/// expired, or is visible, or is due later. The operator keeps the rows' future insertions and retractions in the order
+/// of their times, and emits them when the clock gets there.
 ///
-/// A *gate* is the same filter with a *watermark* (how far the input has advanced in event time) as its clock. For
-/// example, a gate can hold back a window's result until the window is over. The pipeline advances in steps, called
-/// *epochs*, and a gate learns an epoch's watermark only at the end of that epoch, the *barrier*.
+/// A *gate* is the same filter with a *watermark* (how far the input has advanced in event time) as its clock. Each row
+/// has a time, such as the end of its window, and there are three kinds of gates:
+/// - `.waits` shows a row once the watermark has reached the row's time.
+/// - `.closes` does the same for rows that are final by then, and so emits no retractions.
+/// - `.keeps` shows a row until the watermark has reached the row's time.
+///
+/// The pipeline advances in steps, called *epochs*. A gate learns an epoch's watermark only at the end of that epoch,
+/// the *barrier*. So until `flush` is called, the gate compares rows with the previous epoch's watermark.
 final class TemporalOperator: Operator {
     private let spec: OperatorKind.Temporal
     private let types: [DataType]
-    /// Future changes, each with the first clock time at which it applies as a last column. All have one empty key.
+    /// Future changes, each with the first clock time at which it applies as a last column. ``OrderedRows`` sorts rows
+    /// within each key, so all changes are stored under the same key, which has no columns.
     private let agenda: OrderedRows
     private let keys = KeyTable(encoder: KeyEncoder(types: [], equality: .sql))
     /// The slot of the only key in `keys`, while the agenda has a change.
@@ -20,11 +26,13 @@ final class TemporalOperator: Operator {
     private var now = Int64.min
     /// The kind of gate, or nil for a filter by the clock.
     private var gate: OperatorKind.Gate.Kind?
-    /// See ``OperatorKind/Gate/closesAgain``. Such a gate judges all rows at its barrier.
+    /// Whether the gate waits for a table to be complete, and shuts again when that table becomes incomplete; see
+    /// ``OperatorKind/Gate/closesAgain``. Its watermark can go back, so it holds all of an epoch's rows until the
+    /// barrier.
     private var closesAgain: Bool = false
     private var tally: WatermarkTally = WatermarkTally()
-    /// The epoch's rows at a gate that waits. They are held because, in a backlog, most of them can pass at the
-    /// barrier.
+    /// The rows of this epoch that a `.waits` gate sets aside until the barrier. While the pipeline catches up on old
+    /// records, the epoch's new watermark lets most of these rows pass at once, which saves sorting them into `agenda`.
     private var held: [Delta] = []
 
     init(_ spec: OperatorKind.Temporal, types: [DataType]) {
@@ -51,6 +59,7 @@ final class TemporalOperator: Operator {
     // MARK: rows
 
     override func process(_ delta: Delta, port: Int, emit: (Delta) -> Void) {
+        // Port 0 has the rows. A gate's port 1 has the watermarks that the workers report.
         guard port == 0 else { return tally.add(delta) }
         if closesAgain || gate == .waits && delta.count >= Self.heldRowsMin {
             held.append(delta)
@@ -80,7 +89,8 @@ final class TemporalOperator: Operator {
 
     /// For each row, when it becomes visible and when it disappears; `Int64.max` means never.
     private func spans(_ delta: Delta) -> (starts: [Int64], ends: [Int64]) {
-        // Before the first tick nothing is visible.
+        // Starts are above `Int64.min`, so nothing is visible before the first tick. A gate that holds rows back shows
+        // a row at the earliest of its times.
         let takesEarliest: Bool = gate == .waits || gate == .closes
         var starts = [Int64](repeating: takesEarliest ? .max : .min + 1, count: delta.count)
         var ends = [Int64](repeating: .max, count: delta.count)
@@ -149,6 +159,7 @@ final class TemporalOperator: Operator {
             for delta in exchange(&held, with: []) { take(delta, emit) }
             return
         }
+        // A `.closes` gate must emit no retractions, so due insertions and retractions first cancel each other.
         var due: [Delta] = []
         passDue { due.append($0) }
         let isMixed: Bool = due.contains { delta in (0..<delta.count).contains { delta.weight(at: $0) < 0 } }
@@ -199,6 +210,7 @@ final class TemporalOperator: Operator {
             agenda.freeRows()
             keys.remove(own)
         }
+        // Earlier versions of Dataprism expect this whole table in each snapshot, and not only its changes.
         table.wasKeyless = true
         return [table]
     }

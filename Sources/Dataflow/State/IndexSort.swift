@@ -1,23 +1,29 @@
 /// Sorts the entries of a new ``RowIndex`` in short steps, so that building an index does not hold up the worker, and
 /// hands them to the index in order.
 ///
-/// It is a radix sort of the entries' 64-bit prefixes, from the highest bits down. Entries with equal prefixes get the
-/// next bytes of their key, or the next key, as their new prefixes. So the sort compares only a few neighbours, and
-/// costs about as much as reading the rows.
+/// Each entry stands for one row, and has a *prefix*: a 64-bit number that sorts like the start of the row's first sort
+/// column, such as the first eight bytes of a text. This is a radix sort of the prefixes, from the highest bits down.
+/// Entries with equal prefixes get new prefixes from the next eight bytes of that column, or from the next sort column,
+/// and are sorted by those.
+///
+/// Radix sorting distributes entries without comparing them. Only ranges of a few entries are finished by comparison,
+/// so the sort costs about as much as reading the rows.
 final class IndexSort {
     typealias Entry = RowIndex.Entry
 
-    /// A range of entries that are equal in everything compared so far. They are in the order of their slots.
+    /// A range of entries that are equal in everything compared so far. They are in the order of their rows' numbers
+    /// (*slots*), which is also how the index orders equal rows.
     private struct Part {
         var range: Range<Int>
-        /// The sort key that the prefixes come from. `words` says how many 8-byte words of that key come before the
-        /// prefixes.
+        /// The sort column that the present prefixes come from. `words` says how many 8-byte words of that column come
+        /// before the prefixes.
         var key: Int = 0
         var words: Int = 0
-        /// The entries from this position on have not been given the prefixes of `key` and `words` yet.
+        /// New prefixes are loaded over several steps. This is the position of the first entry that still lacks its new
+        /// prefix, or `.max` if all entries have theirs.
         var loaded: Int = .max
-        /// The original prefix of all these entries, which is restored before the index gets them. nil while the
-        /// entries still have it.
+        /// The prefix that all these entries had at the start. The index searches by that prefix, so it is restored
+        /// before the index gets the entries. It is nil until the sort first looks past that prefix.
         var own: Int64?
         var isSorted: Bool = false
     }
@@ -150,7 +156,8 @@ final class IndexSort {
             part.key += 1
             part.words = 0
             part.isSorted = part.key == types.count
-            // A wide number has no prefix.
+            // A decimal with many digits has no prefix, and asking for one would make the index give up all prefixes.
+            // So entries that are next told apart by a decimal column are inserted one by one.
             hasMore = part.isSorted || types[part.key].storage != .decimal
         } else {
             part.words += 1

@@ -1,32 +1,44 @@
 /// When a user creates a view over a table with a primary key, a *backfill* computes the view's first rows from the
-/// rows that the table has. This cursor reads the rows that the table had at one moment, a batch at a time, while the
-/// table goes on changing. A *hot* table is in memory, and a *cold* table on disk.
+/// rows that the table has. This cursor reads the rows that the table had when the cursor was made, a batch at a time,
+/// while the table goes on changing. It has separate code for a table in memory (*hot*) and a table on disk (*cold*).
 ///
-/// A backfill saves its progress in *checkpoints*, so that it can continue after an interruption. The cursor supplies
-/// the rows that were read for such a checkpoint. When a backfill continues, the cursor skips the rows that were read
-/// before, and retracts those that have changed since.
+/// The cursor also lets an interrupted backfill continue from its saved progress, a *checkpoint*. A saved position
+/// would not do, because the table has changed by then, and its earlier contents are gone. So a checkpoint stores the
+/// rows themselves that the view has received, which ``saveMore(_:)`` supplies.
+///
+/// The continued backfill makes a new cursor over the table's newer contents, and gives it the checkpoint's rows
+/// (``noteEarlier(_:)``). The cursor then sends the view only the difference. It skips the rows that the view already
+/// has, and retracts from the view the rows that the table has since replaced or deleted.
 final class TableCursor {
+    /// The table's contents that the cursor reads.
     private enum Rest {
-        /// The table keeps its replaced rows while `hold` lives.
+        /// `numbers` are the positions of the rows in the table's row store, in the order of reading. The table keeps
+        /// its replaced rows in that store while `hold` lives.
         case hot(UpsertOperator, numbers: [Int32], hold: TableRows.Hold)
         /// The unread rows of a cold table are those whose keys have the hash `from` or a higher one.
         case cold(ColdVersion, ColdDisk, from: UInt64?)
     }
 
     private var rest: Rest
+    /// Builds batches without copying the columns that no later operator reads.
     private var partial = PartialRows()
     let rowCount: Int
     private let key: [Int]
     private(set) var rowsRead: Int = 0
-    /// The last checkpoint lacks the hot rows from this index on, or the cold rows from `unsavedHash` on.
+    /// Where ``saveMore(_:)`` continues: at this index of `numbers` for a hot table, and at `unsavedHash` for a cold
+    /// table. The rows before that point are in a checkpoint already.
     private var unsavedRow: Int = 0
     private var unsavedHash: UInt64? = 0
-    /// For a hot table, how often an earlier backfill has read each stored row. `gone` has the rows that it has read
-    /// and that the table no longer has.
+    /// For a hot table, by position in the row store: 1 if the view already has that row from the interrupted backfill,
+    /// and 0 if not. It is a sum of weights, because a checkpoint may hold a row (+1) and also its retraction (−1).
+    /// `.min` marks a position that is not among the cursor's rows.
     private var times: [Int8] = []
+    /// For a hot table, the checkpoint's rows that the table no longer has.
     private var gone: [Delta] = []
-    /// For a cold table, all rows that an earlier backfill has read, and the first hash that the last checkpoint lacks.
+    /// For a cold table, the rows of the interrupted backfill's checkpoint. The next checkpoint must have them too, and
+    /// `from` is the hash at which ``saveMore(_:)`` continues to pass them on.
     private var earlier: (store: ColdStore, from: UInt64?)?
+    /// For a cold table, its rows minus the checkpoint's rows. A continued backfill reads this instead of the table.
     private var difference: ColdStore?
 
     /// Call it between two epochs. Returns nil unless `operation` is the operator of a table with a key.
@@ -45,7 +57,8 @@ final class TableCursor {
         }
     }
 
-    /// Pushes the next rows, with the columns that are read. Returns false if there are none.
+    /// Pushes the next batch of rows into the worker's operator `source`. For a hot table, columns that no later
+    /// operator reads are left NULL. Returns false if no rows are left.
     func push(into worker: Worker, source: OperatorID) -> Bool {
         switch rest {
         case .hot(let upsert, let numbers, _):
@@ -105,7 +118,8 @@ final class TableCursor {
         }
     }
 
-    /// Notes rows or changes that an earlier backfill has passed on. Call it before the first push.
+    /// Takes rows from the checkpoint of an interrupted backfill. The view has received these rows or retractions
+    /// already. Call it before the first push.
     func noteEarlier(_ rows: Delta) {
         switch rest {
         case .hot(let upsert, let numbers, _):
@@ -136,8 +150,9 @@ final class TableCursor {
         }
     }
 
-    /// Makes the cursor skip the rows that the earlier backfill has read. Returns the retractions to push first, for
-    /// rows that have changed since.
+    /// Makes the cursor skip the rows that the view already has. Returns the retractions to push first, for rows that
+    /// the table has replaced or deleted since the checkpoint. For a cold table the result is empty, because the
+    /// retractions are part of `difference`.
     func skipEarlier() -> [Delta] {
         switch rest {
         case .hot(let upsert, let numbers, let hold):

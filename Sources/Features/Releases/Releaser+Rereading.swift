@@ -3,15 +3,22 @@ internal import Coordination
 internal import Dataflow
 internal import SQL
 
-// When a user changes a table's columns, the table's new version normally keeps the old one's values, and its decisions
-// on which logged records are accepted. But sometimes the senders changed their format first: they already send `mail`,
-// and the user now renames the column `email` to match. The point of that change is to read the records that have
-// already arrived in the new way. This file detects such tables from their counts of unknown fields and malformed
-// records, and has their new versions decode all records again.
+// A table's rows are decoded from raw records in the log, and a record that does not fit the columns is refused. When a
+// user deploys changed columns (a release), a new version of the table is built from the same records. Normally the
+// past stays as it was: old records are still decoded by the old columns, so refused records stay refused.
+//
+// But sometimes the user changes the columns precisely because the records no longer fit. There are two such cases:
+// - A column is renamed to a field that records already have. Senders switched from `email` to `mail`, for example.
+// - A column is dropped or made optional, and the table has refused records from an external system as malformed.
+//
+// This file detects both cases from the table's counts of unknown fields and malformed records. `Releaser` then
+// compiles the release a second time, so that the table's new version decodes all old records by the new columns.
 
 extension Releaser {
-    /// The versions that serve, of the tables whose next versions must judge all records again.
+    /// Returns the tables whose new versions must decode all old records by the new columns. Each table is named by the
+    /// id of its present version.
     func tablesToReadAgain(in plan: ReleasePlan) async -> Set<RelationID> {
+        // A `succession` is set if the new version would go on decoding old records by the old columns.
         let candidates: [TableChange] = TableChange.all(of: plan).filter {
             $0.nextSchema.lineage?.succession != nil
                 && (!$0.newNames.isEmpty || $0.loosens && !isPushed($0.servingSchema))
@@ -21,7 +28,9 @@ extension Releaser {
         let found: [TableChange] = candidates.filter { change in
             guard let source: PipelineStatus.Source = sources[change.serving.name] else { return false }
             let unknown: [String] = (source.unknownFields ?? [:]).keys.map { $0.lowercased() }
-            // A push's sender was told that its record is refused. A source's external system cannot be told.
+            // Malformed records do not count if they were pushed over HTTP: the sender got an error, and can send them
+            // again. An external system that Dataprism reads gets no error, so only decoding again recovers its
+            // records.
             return change.newNames.contains { unknown.contains($0.lowercased()) }
                 || source.counters.malformed > 0 && !isPushed(change.servingSchema)
         }
@@ -46,7 +55,8 @@ extension TableChange {
 }
 
 extension ReleaseDraft {
-    /// Returns a copy of the draft in which the next versions of `tables` inherit nothing from the present ones.
+    /// Returns a copy of the draft (the release's statements) in which the new versions of `tables` inherit nothing
+    /// from the present versions, and so decode all old records by the new columns.
     func judgingAgain(_ tables: Set<RelationID>) -> ReleaseDraft {
         var draft: ReleaseDraft = self
         draft.prepare = { [prepare] old, catalog in

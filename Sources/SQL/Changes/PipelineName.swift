@@ -4,7 +4,8 @@
 /// text. It names a file, a project, or a developer's private *copy* of a project in a separate SQL schema.
 package struct PipelineName: Sendable {
     package let name: String
-    /// A hash of the folder from which it was released. nil if the client has not told it.
+    /// A hash of the path of the client's folder, which tells apart files or projects that have the same name. It is
+    /// nil for a developer's copy, and if the client sent no folder.
     package let folder: String?
 
     private static let projectMark: String = "project "
@@ -16,6 +17,8 @@ package struct PipelineName: Sendable {
 
     package init(copyIn schema: String) { self.init(Self.copyMark + schema) }
 
+    /// Whether this names a developer's copy. A copy never has a folder, so a name with a folder belongs to a file that
+    /// happens to begin with the same words.
     package var isCopy: Bool { name.hasPrefix(Self.copyMark) && folder == nil }
 
     package init(stored: String) {
@@ -26,5 +29,6 @@ package struct PipelineName: Sendable {
     /// The name in the form that ``Release/File/name`` stores.
     package var stored: String { folder.map { "\(name)\n\($0)" } ?? name }
 
+    /// Whether this names a project. A name with a dot is taken for a file, such as `project plan.sql`.
     package var isProject: Bool { name.hasPrefix(Self.projectMark) && !name.contains(".") }
 }

@@ -1,20 +1,26 @@
 internal import Dataflow
 
-/// A part of lowering, the compiler stage that turns a query plan into dataflow operators. It builds aggregates (`GROUP
-/// BY`, `DISTINCT`) and top-n steps, with their lines of EXPLAIN. Both keep state for each key. So this code brings all
-/// rows of a key to one worker thread, and lets the operator delete a key's state if the key contains an event time,
-/// once the watermark has passed that time.
+/// A part of lowering, the compiler stage that turns a query plan into dataflow operators. It builds aggregates
+/// (`GROUP BY`, `DISTINCT`) and top-n steps, and the text that describes each of them in the output of EXPLAIN.
+///
+/// Both kinds of operator keep state for each key, so this code brings all rows of a key to one worker thread. It also
+/// works out when that state can be deleted. A key that contains an event time gets no more rows after the watermark
+/// (the event time that the input has reached) has passed that time.
 extension Lowering {
     // MARK: aggregate
 
     func aggregate(_ input: Lowered, _ groupBy: [Int], _ given: [AggregateCall]) -> Lowered {
         var calls: [AggregateCall] = given
-        // If rows can be retracted, each cell of a sketch must count its own rows.
+        // An approximate distinct count uses a sketch, which only notes the hash cells that were hit, and cannot undo a
+        // hit. If rows can be retracted, an exact count of the distinct cells takes its place, which tracks the number
+        // of rows in each cell.
         for index in calls.indices where calls[index].function == .sketchCells && !input.isAppendOnly {
             calls[index].function = .count
             calls[index].isDistinct = true
         }
         if input.isPlaced(by: groupBy) || mode == .adHoc { return aggregated(input, groupBy, calls) }
+        // With few groups, a few workers would do all the work. So in *two phases*, each worker first aggregates its
+        // own rows, and a final aggregate combines these partial results.
         if TwoPhaseAggregation.applies(to: input, groupBy, calls) {
             if input.isAppendOnly { return twoPhase(input, groupBy, calls) }
             if let (rows, place) = withPlace(input) { return twoPhase(rows, groupBy, calls, apart: place) }
@@ -23,13 +29,20 @@ extension Lowering {
         return aggregated(exchange(input, groupBy, combine: combine), groupBy, calls)
     }
 
-    /// Returns the rows together with the columns that say on which worker they are. nil if there are no such columns.
+    /// Returns the rows together with their *place*: the columns whose hash has determined which worker has each row.
+    /// If a projection has dropped these columns, `unplaced.keep()` gives the same rows with them. Returns nil if there
+    /// are no such columns.
     private func withPlace(_ input: Lowered) -> (rows: Lowered, place: [Int])? {
         if case .keyed(let lists) = input.placement { return lists.first.map { (input, $0) } }
         return input.unplaced.flatMap { $0.id == input.id ? $0.keep() : nil }
     }
 
-    /// Aggregates the input without moving its rows.
+    /// Aggregates the input without moving its rows between workers.
+    ///
+    /// - Parameters:
+    ///   - phase: "partial" or "final" for the two halves of a two-phase aggregate, and otherwise empty.
+    ///   - apart: for a partial phase whose rows can be retracted, the columns from ``withPlace(_:)``. Partial results
+    ///     are kept apart by the hash of these columns, so that they can follow their rows to another worker.
     func aggregated(
         _ input: Lowered, _ groupBy: [Int], _ calls: [AggregateCall], phase: String = "", apart: [Int]? = nil
     ) -> Lowered {
@@ -63,7 +76,8 @@ extension Lowering {
 
     /// Returns the expiry of groups that are whole sessions: a group can be deleted once its greatest time has expired.
     private func sessionExpiry(_ input: Lowered, _ groupBy: [Int], _ calls: [AggregateCall]) -> Expiry? {
-        // A part of a session can get rows as long as the session does.
+        // The group must be exactly one session. A smaller group can get rows for as long as its session is open, so
+        // the group's own greatest time does not say when it is complete.
         guard let sessions = input.sessions, Set(groupBy) == Set(sessions.partitionBy + [sessions.start]),
             let last = calls.firstIndex(where: {
                 $0.function == .max && $0.argument == sessions.time && $0.filter == nil

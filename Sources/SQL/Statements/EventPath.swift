@@ -1,21 +1,29 @@
 internal import Dataflow
 
-/// A user who exports events through a sink expects them to arrive in the order in which they were logged, but rows
-/// lose that order on their way through the operators. To let the sink sort them again, each row must carry its
-/// record's position in the log, in extra columns called *places* (``SinkShape/places``).
+/// Builds the operators that let a sink write events in the order in which they were logged.
 ///
-/// ``CreateSink`` uses this type to check that the path from tables without keys to the sink has only filters,
-/// projections and unions, and to add copies of these operators that pass the extra columns on. A materialized view
-/// does not know where its rows came from, so the operators that feed a view on the path are copied too.
+/// A user who exports events expects that order, but rows lose it on their way through parallel operators. To sort them
+/// again, the sink needs each row's position in the log, which travels in extra columns (``SinkShape/places``).
+///
+/// A row has such a position only if it is an *event*: it stems from exactly one record, and no later record replaces
+/// it. So the rows must come from tables without a primary key, and pass only filters, projections, unions and
+/// materialized views made of these. ``CreateSink`` calls the initializer to check this. If the check fails, the sink
+/// writes its rows without that order.
+///
+/// The existing operators do not pass the extra columns on, and cannot be changed, because views may depend on them. So
+/// ``lower()`` adds a copy of each operator, from the tables to the sink, that does pass them on. A materialized view
+/// stores no positions, so the copies bypass the view and compute its rows again from the tables. That is impossible if
+/// a table deletes its old records; see ``expiring``.
 struct EventPath {
     private let lowering: Lowering
     private let last: OperatorID
     private var nodes: [OperatorID: GraphNode] = [:]
     /// A table on the path that deletes old records, whose rows then survive only in a materialized view on the path.
-    /// The sink must then read that view, and loses the order.
+    /// If this is set, the copies would miss these rows. So the sink must read the view itself, and loses the order.
     private(set) var expiring: Relation?
 
-    /// Returns nil if the rows of this node are not such events.
+    /// Collects the operators from the tables to `last`, the sink's input. Returns nil if a table has a primary key, or
+    /// if an operator, such as a join or an aggregate, does not keep each row tied to one record.
     init?(to last: OperatorID, _ lowering: Lowering) {
         self.lowering = lowering
         self.last = last
@@ -40,14 +48,16 @@ struct EventPath {
         if !passesView { expiring = nil }
     }
 
-    /// The copy of an operator. It has the original's columns, and ``SinkShape/places`` from `places` on.
+    /// The copy of an operator. It has the original's columns, and also the columns with the log position. `places` is
+    /// the index of the first of those extra columns.
     private struct Copy {
         var id: OperatorID
         let types: [DataType]
         let places: Int
     }
 
-    /// Adds the copies of the operators, with ``SinkShape/places`` after their columns. Returns the last copy.
+    /// Adds the copies of the operators to the dataflow. Returns the last copy, whose rows have the log position after
+    /// their own columns.
     func lower() -> OperatorID {
         var copies: [OperatorID: Copy] = [:]
         for node in nodes.values.sorted(by: { $0.id < $1.id }) {
@@ -60,7 +70,8 @@ struct EventPath {
     private func copy(_ node: GraphNode, inputs: [Copy]) -> Copy {
         let title: String =
             lowering.titles[node.id] ?? "As in \(lowering.catalog.name(of: node.owner)): \(node.kind.name)"
-        // A view has its own dead letters. So the copy only leaves the view's failing rows out.
+        // If an existing view's expression fails for a row, that view already reports the row as failed (a dead
+        // letter). The copy must not report it again, so it silently leaves the row out.
         let isOfView: Bool = !lowering.isNew(node.id)
         switch node.kind {
         case .source(let table):
@@ -85,8 +96,12 @@ struct EventPath {
         }
     }
 
-    /// Adds an input from the original view, behind a filter that no row passes. If the table later loses records, a
-    /// deployed change of the pipeline (a release) can retract the view's rows from the sink through this input.
+    /// Unites the copied path with a second input that comes from the original view, and is normally unused: a filter
+    /// `false` blocks all of its rows.
+    ///
+    /// A deployed change of the pipeline (a release) may have to retract the view's rows from the sink. If the table
+    /// has lost records by then, only the view still has these rows. The release then injects their retractions just
+    /// after the filter, so they bypass it; see `SinkInput.wayBack(into:)`.
     private func withWayBack(_ input: Copy, from view: GraphNode) -> Copy {
         var all: Copy = withPlacesLast(input, behind: view.types)
         lowering.read(view)

@@ -9,7 +9,8 @@ package import SQL
 extension ReleaseDraft {
     /// Returns the draft of the copy. It leaves out what would reach others: sinks, alerts, expectations and rights.
     ///
-    /// - Parameter mayRead: whether its owner may read all of a relation. The copy builds the other views itself.
+    /// - Parameter mayRead: whether the developer may read all of a relation. If the developer may not read an
+    ///   unchanged view, the copy computes that view itself instead of referring to the original.
     package func copy(
         in schema: String, _ catalog: Catalog, _ connectors: [ConnectorDescription], mayRead: (RelationID) -> Bool
     ) throws(SQLError) -> ReleaseDraft {
@@ -35,7 +36,10 @@ extension ReleaseDraft {
         var copy = ReleaseDraft(source: name.name, tag: tag)
         copy.file = name.stored
         copy.copySchema = schema
+        // Replaced views of a copy are dropped at once, and not kept running for a rollback.
         copy.keep = 0
+        // The copy is deployed with the project's settings. Of the project's `terms`, it takes only the effects that
+        // the user has accepted, and so no rights or connections.
         copy.addsAtOnce = addsAtOnce
         copy.takesOver = takesOver
         copy.terms = Release.Terms()
@@ -43,6 +47,8 @@ extension ReleaseDraft {
         copy.schemas = [Statement("CREATE SCHEMA \(SQLText.identifier(schema))")]
         for (given, header) in copied {
             let syntax: DefinitionSyntax? = DefinitionSyntax(given.text)
+            // A copy may have a table of its own only if the table is new, names no topic or connection, and is filled
+            // by HTTP, a file or a generator.
             guard
                 header.kind != .table
                     || catalog[named: header.name.text] == nil && syntax?.option("topic") == nil
@@ -60,6 +66,7 @@ extension ReleaseDraft {
             }
             var own: Statement = given
             let local: String = SQLText.identifier(header.name.name)
+            // Whether the original exists, but the developer may not read it.
             let isClosed: Bool = catalog[named: header.name.text].map { !mayRead($0.id) } == true
             own.text =
                 changed.contains(header.name.text) || isClosed
@@ -73,7 +80,7 @@ extension ReleaseDraft {
 }
 
 extension Catalog {
-    /// The relations of developers' copies.
+    /// Returns the names of the relations in all developers' copies, except in the copy whose stored name is `file`.
     func copiedNames(besides file: String?) -> Set<String> {
         Set(releases.files.filter { $0.name != file && PipelineName(stored: $0.name).isCopy }.flatMap(\.relations))
     }

@@ -42,8 +42,9 @@ final class PlainRequestGuard: ChannelInboundHandler {
     }
 }
 
-/// A channel handler behind TLS. It limits the time of the handshake, notes the client's certificate, and lets the
-/// connection end as a plain connection does.
+/// A channel handler behind TLS. It limits the time of the handshake, and notes the client's certificate. It also hides
+/// two differences between TLS and plain TCP from the HTTP handlers: a client may disconnect without TLS's closing
+/// message, and the input side cannot be closed separately.
 final class HandshakeWatch: ChannelDuplexHandler {
     typealias InboundIn = ByteBuffer
     typealias OutboundIn = ByteBuffer
@@ -85,7 +86,7 @@ final class HandshakeWatch: ChannelDuplexHandler {
         context.fireErrorCaught(error)
     }
 
-    /// TLS cannot close its input alone.
+    /// TLS cannot close only the input side of a connection, so a request for that closes both sides.
     func close(context: ChannelHandlerContext, mode: CloseMode, promise: EventLoopPromise<Void>?) {
         context.close(mode: mode == .input ? .all : mode, promise: promise)
     }

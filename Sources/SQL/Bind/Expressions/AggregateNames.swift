@@ -16,7 +16,9 @@ enum AggregateNames {
         AggregateCall.Function.builtIn.first { $0.rawValue == name } ?? others[name]
     }
 
-    /// Whether a call without OVER is an aggregate. first_value and last_value can be either, so they count here.
+    /// Whether a call without OVER is an aggregate. This includes `first_value` and `last_value`, which can also be
+    /// window functions. PostgreSQL's `xmlagg` and `range_agg` are not implemented, but count too, so that the user is
+    /// told that the aggregate is unsupported.
     static func isKnown(_ name: String) -> Bool {
         function(name) != nil || name == "xmlagg" || name == "range_agg"
     }
@@ -67,7 +69,7 @@ enum AggregateNames {
         }
     }
 
-    /// How many arguments the other aggregates take, of any type.
+    /// The number of arguments of an aggregate that accepts any type, and so has no ``signatures(_:)``.
     static func arity(_ function: AggregateCall.Function) -> Int {
         function == .jsonbObjectAgg || function == .jsonObjectAgg ? 2 : 1
     }

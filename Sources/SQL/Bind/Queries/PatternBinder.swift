@@ -12,8 +12,8 @@ final class PatternBinder {
     private let queries: QueryBinder
     /// What is computed of each row before the search.
     private var arguments: [Expression] = []
-    /// The values that the expressions being bound read from the match. The columns of these expressions refer to this
-    /// list.
+    /// The values that a condition or the measures need from the match, such as `LAST(a.price)`. In a bound condition
+    /// or measure, column number `n` stands for `reads[n]`.
     private var reads: [(read: RowPattern.Read, type: DataType)] = []
     /// The pattern variable whose condition is being bound. nil while the measures are bound.
     private var defined: Int?
@@ -58,6 +58,7 @@ final class PatternBinder {
         process.tieBy = ties.map { $0.key { values.place(of: $0) } }
         process.pattern = pattern
         let matches: Plan = .analytic(.project(input.plan, values), .process(process))
+        // The operator outputs the columns of `values` (first the keys, then the time), a row number, and then `reads`.
         let shown: [Expression] = results.map {
             $0.value.expression.mappingColumns { $0 == Self.timeColumn ? keys.count : values.count + 1 + $0 }
         }
@@ -101,7 +102,8 @@ final class PatternBinder {
         return pattern
     }
 
-    /// With ALL ROWS PER MATCH, the columns of the order come before the measures, and all others behind them.
+    /// Binds the output columns that follow the partition keys. These are the measures. ALL ROWS PER MATCH adds the
+    /// input's columns: those of ORDER BY before the measures, and the others after the measures.
     private func results(keys: [Bound], order: [Expression]) throws(Failure) -> [(value: Bound, name: String)] {
         let measures: [(value: Bound, name: String)] = try syntax.measures.map { own throws(Failure) in
             (try matchBinder().bind(own.value), own.name)
@@ -160,26 +162,33 @@ final class PatternBinder {
         return value.substituting(input.plan.columns.enumerated().map { used.contains($0) ? other($1) : $1 })
     }
 
-    /// Makes `result` fail if the aggregate's argument fails for a row of the match. The aggregate itself skips such
-    /// rows.
+    /// Returns an expression that equals the aggregate's `result`, but fails if the aggregate's `argument` fails for a
+    /// row of the match, as `1 / x` does for zero.
     ///
-    /// A second aggregate finds the columns of such a row as text, and the argument is computed again from them.
+    /// The search computes the argument for every row, and ignores errors, because a row outside of all matches must
+    /// not cause one. So the aggregate skips a failing row. To raise the error after all, a second aggregate remembers
+    /// the columns of one failing row of the match, and the returned expression evaluates the argument on them again.
+    ///
+    /// In each formula, `a`, `b` and `c` stand for the operands that follow the formula's text.
     private func failing(_ result: Expression, with argument: Expression, of variable: Int?) throws(Failure)
         -> Expression
     {
         let fails: Expression = .isNull(.attempt(.isNull(argument)))
         var columns: [Expression] = input.plan.columns
         let used: [Int] = argument.columns.sorted()
+        // For a failing row, `row` is a text array of the columns that the argument uses. For other rows it is NULL.
         var row: Expression = try .formula("CASE WHEN a THEN '{}'::text[] END", fails)
         for index in used {
             row = try .formula("CASE WHEN a THEN b || (CASE WHEN a THEN c END)::text END", fails, row, columns[index])
         }
+        // `min` picks one failing row of the match. Its columns are then cast back to their types.
         let call = AggregateCall(
             function: .min, argument: arguments.place(of: try .formula("a::text", row)), type: .text)
         let found: Expression = column(for: .aggregate(call, variable: variable), .text)
         for (place, index) in used.enumerated() {
             columns[index] = try .formula("(a::text[])[\(place + 1)]::\(columns[index].type.name)", found)
         }
+        // Without a failing row, this gives `result`. Otherwise, evaluating `c` raises the argument's error.
         return try .formula(
             "CASE WHEN a IS NULL THEN b WHEN c IS NULL THEN b END", found, result, argument.substituting(columns))
     }
@@ -210,7 +219,9 @@ final class PatternBinder {
         return Bound(expression: value, location: written.location)
     }
 
-    /// `PREV(FIRST(a.x, 1), 2)`, or a part of that.
+    /// Binds an expression that reads one row of the match, such as `a.x`, `FIRST(a.x, 1)` or `PREV(FIRST(a.x, 1), 2)`.
+    /// Each recursion takes off one call. `outer` is the position that the enclosing calls have selected, and `allowed`
+    /// lists the functions that may still be nested inside them.
     private func navigate(
         _ written: ExpressionSyntax, _ outer: RowPattern.Position, allowed: [String] = ["prev", "first", "last"]
     ) throws(Failure) -> Bound {
@@ -257,7 +268,8 @@ final class PatternBinder {
         return ExpressionBinder.shown(result, use)
     }
 
-    /// Binds something over one row, and finds the variable that its columns name.
+    /// Calls `bind` with a binder for one input row, in which `a.x` means the input's column `x` if `a` is a pattern
+    /// variable. Sets `variable` to the pattern variable that qualifies the columns, or to nil if none does.
     private func ofOneVariable<Value>(
         _ variable: inout Int?, _ location: Int, _ bind: (ExpressionBinder) throws(Failure) -> Value
     ) throws(Failure) -> Value {

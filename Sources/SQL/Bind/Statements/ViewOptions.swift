@@ -8,22 +8,30 @@ internal import Dataflow
 /// - `partial` shows results even though an input row has failed, or still waits for the *answer* of a recorded
 ///   function (a call of an external model or service). By default such results are held back.
 ///
-/// The file also parses `EMIT ON WINDOW CLOSE`, and warns of a view whose windows close only when later records arrive.
+/// The other options are `memory`, `freshness`, `background` and `recursion_limit`; see their properties. The file also
+/// parses `EMIT ON WINDOW CLOSE`, and warns of a view whose windows close only when later records arrive.
 struct ViewOptions {
+    /// The view's memory limit, in bytes.
     private(set) var memory: Int?
+    /// How far the view may fall behind its input, in microseconds. ``Promise/option`` is this option's name.
     private(set) var freshness: Int64?
+    /// Whether CREATE returns at once, while the view's first rows are still being computed.
     private(set) var isBackground: Bool
     /// See ``UnknownRows/isPartial``.
     private var isPartial: Bool = false
     /// Whether results of aggregates or ranks wait for answers.
     private(set) var holdsResults: Bool = false
-    /// The failed rows that hold back the whole view. nil if none can.
+    /// Set if the planner cannot tell which results a failed input row would have changed. It says which kinds of
+    /// failed rows then make the whole view unreadable.
     private(set) var failureHold: FailureHold?
     /// For how many microseconds a closed window stays.
     private var keep: (length: Int64, location: Int)?
+    /// The position of `EMIT ON WINDOW CLOSE` in the statement's text, or nil without that clause.
     private let emitsOnClose: Int?
+    /// How many levels deep a recursive query may go.
     private(set) var recursionLimit: Int = standardRecursionLimit
-    /// The options that touch no row. Any other one needs a new version of the view.
+    /// The options that do not affect the view's rows, and so can be changed on a running view. Changing any other
+    /// option builds a new version of the view.
     static let inPlace: Set<String> = ["memory", Promise.option, "background"]
     static let standardRecursionLimit: Int = 1_000_000
 
@@ -62,7 +70,8 @@ struct ViewOptions {
         }
     }
 
-    /// When the windows close, if an answer of a recorded function can change them even later.
+    /// The columns whose times say when each window closes. It is set only if an answer of a recorded function can
+    /// still change a window after that time.
     private var closings: [EventTimeColumn]?
 
     private static func invalid(_ option: OptionSyntax, _ hint: String) -> Failure {
@@ -97,12 +106,15 @@ struct ViewOptions {
         return emitsOnClose == nil ? rows : try unknown.complete(rows, of: plan, times: times.map(\.column))
     }
 
-    /// The rows as the view's node takes them: placed by their key, and only of the windows that the view shows.
+    /// Prepares the rows for the operator that stores the view: sends each row to the worker thread that owns its
+    /// `key`, and leaves out the windows that the view does not show.
     func shown(_ rows: Lowered, by key: [Int], _ lowering: Lowering) throws(Failure) -> Lowered {
         try windows(of: key.isEmpty ? rows : lowering.placed(rows, by: key), lowering)
     }
 
-    /// The rows of the windows that the view shows.
+    /// Leaves out the windows that the view does not show, by adding *gates*: filters that compare a row's time with
+    /// the watermark, the event time that the input has reached. A gate of the kind `.waits` shows a row from its time
+    /// on. `.closes` does the same for rows that are final by then, and `.keeps` shows a row until its time.
     func windows(of all: Lowered, _ lowering: Lowering) throws(Failure) -> Lowered {
         var rows: Lowered = all
         func times(for clause: String, at location: Int) throws(Failure) -> [EventTimeColumn] {
