@@ -128,7 +128,9 @@ final class Tail {
         let data: [Substring] = event.filter { $0.hasPrefix("data: ") }.map { $0.dropFirst("data: ".count) }
         // If the error is permanent, the next attempt to subscribe is refused with the reason.
         guard !event.contains("event: error") else { return complain(NodeClient.message(data.joined())) }
-        let number: Int64 = data.first.flatMap { OrderedRow($0)?["epoch"] }.flatMap { Int64($0) } ?? 0
+        // An event's JSON spans several lines, and its first member is the epoch.
+        let head: OrderedRow? = data.first.flatMap { OrderedRow($0.prefix { $0 != "," } + "}") }
+        let number: Int64 = head?["epoch"].flatMap { Int64($0) } ?? 0
         let changes: [ChangeLines.Change] = data.compactMap { line in
             guard number > epoch, let start: Substring.Index = line.firstRange(of: "{\"diff\":")?.lowerBound,
                 let change: OrderedRow = OrderedRow(line[start...]), let row: String = change["row"]
