@@ -60,7 +60,7 @@ extension World {
 
     /// No one takes over from a coordinator that acts, unless an operator says so.
     mutating func checkLead(_ lead: ClusterRecord.Lead, after former: Int64, isLeadCurrent: Bool) {
-        guard isLeadCurrent, !lead.reason.hasPrefix("the lead was handed"), lead.term > 1 else { return }
+        guard isLeadCurrent, !lead.reason.contains("handed over"), lead.term > 1 else { return }
         // The proposer's silence ended when it appended; slow appends and fast clocks take their part.
         // What came while its record was on its way it could not know.
         let onItsWay = plan.logDelayMost + 20_000

@@ -185,7 +185,7 @@ extension World {
             if leadsOfTerms.updateValue(lead.author, forKey: lead.term) != nil {
                 fail("C1", "term \(lead.term) has two leads")
             }
-            if lead.reason.hasPrefix("the lead was handed") { occurred(.leadMoved) }
+            if lead.reason.contains("handed over") { occurred(.leadMoved) }
             if lead.reason.hasSuffix("silent in the log") { occurred(.leadTookOverAfterSilence) }
             checkLead(lead, after: before.lead, isLeadCurrent: isLeadCurrent)
             lastHeartbeatOfLead = now
