@@ -30,6 +30,12 @@ package struct ResumeTokens: Sendable {
     /// The first field of every token. A token with another one is refused.
     private static let format: Substring = "s3"
 
+    /// Whether the text is a token in the format of another version of Dataprism. Its subscriber must begin again.
+    package static func hasOtherFormat(_ text: String) -> Bool {
+        let first: Substring = text.prefix { $0 != "." }
+        return first != format && first.hasPrefix("s") && UInt8(first.dropFirst()) != nil
+    }
+
     /// The most bytes of a token's offsets.
     private static let offsetBytesMax: Int = 160
 

@@ -49,6 +49,11 @@ extension LiveQueries {
     private func begin(_ subscriber: Subscriber, _ sessions: Sessions) async throws(SessionError) {
         var token: LiveToken?
         if case .after(let text) = subscriber.request.start {
+            guard !ResumeTokens.hasOtherFormat(text) else {
+                throw SessionError(
+                    .execution, .snapshotTooOld, "this token was given by another version of Dataprism",
+                    hint: Self.beginAgain)
+            }
             token = LiveToken(text)
             guard token != nil else {
                 throw SessionError(
