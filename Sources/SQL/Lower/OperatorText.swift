@@ -113,6 +113,9 @@ package struct OperatorText {
             text = "session(\(Self.list([session.time], first)), '\(gap)')\(key)"
         case .temporal(let temporal):
             text = "WHERE \(Self.list(Set(temporal.bounds.map(\.column)).sorted(), first)) is compared with now()"
+        case .gate(let gate):
+            let times: String = Self.list(gate.moments.map(\.column), first)
+            text = "rows \(gate.kind == .keeps ? "stay" : "wait") until the watermark passes \(times)"
         default: text = sql(of: id)
         }
         return text.flatMap { $0.isEmpty ? nil : Self.cut($0) }

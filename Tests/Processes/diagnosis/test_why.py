@@ -161,6 +161,10 @@ def test_explain_analyze_and_why_tie_operators_to_the_sql(bare: Bare) -> None:
     joins = operators(bare, "located")
     assert re.search(r"index: .*; SQL: visits by \(customer\)", joins), joins
     assert re.search(r"lookup: .*; SQL: JOIN customers ON customer = id", joins), joins
+    bare.sql("""CREATE TABLE parcels (zone int, picked timestamp) WITH (event_time = 'picked', lateness = '1 minute');
+        CREATE TABLE tariffs (zone int PRIMARY KEY, price int, since timestamp) WITH (event_time = 'since', lateness = '1 minute');
+        CREATE MATERIALIZED VIEW priced AS SELECT price FROM parcels p JOIN tariffs FOR SYSTEM_TIME AS OF p.picked t ON t.zone = p.zone""")
+    assert re.search(r"gate: .*; SQL: rows wait until the watermark passes picked", operators(bare, "priced"))
     until("the largest operator", lambda: f'the top-n ({ranking}) in "best": ' in bare.command("why", "best"))
 
     # A reader of the view may not see its definition.

@@ -497,7 +497,7 @@ package struct Diagnosis {
                 "The state of \(survey.quoted(id)) has outgrown memory, so it is slower. It has \(Figure.bytes(Double(bytes))) on disk.",
             helps: .nodes,
             advice:
-                "More memory, more nodes or a faster disk help. Or keep less: use fewer columns, a filter, or a window that ends."
+                "More memory, more nodes or a faster disk help. Or keep less: use fewer columns, a filter, a window that ends, or a join with bounds on its event times."
         )
     }
 
@@ -541,7 +541,10 @@ package struct Diagnosis {
             problem: .large, kind: .operator, subject: subject, share: Double(load.bytes) / Double(memory),
             finding:
                 "\(subject.capitalised) keeps \(load.entries) entries in \(Figure.bytes(Double(load.bytes))). \(end)\(total).",
-            helps: .nodes, advice: "More nodes help. Or keep less: use fewer columns, a filter, or a window that ends.")
+            helps: .nodes,
+            advice:
+                "More nodes help. Or keep less: use fewer columns, a filter, a window that ends, or a join with bounds on its event times."
+        )
         guard node.kind.anyJoin != nil || node.kind.name == "index",
             let input: OperatorID = node.inputs.first(where: { measures.operators[$0]?.hot?.share ?? 0 >= 0.5 }),
             var hot: Cause = hotKey(input)
