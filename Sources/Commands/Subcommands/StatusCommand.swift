@@ -91,12 +91,12 @@ struct StatusCommand: AsyncParsableCommand {
         let backlogs: [String: [String: Any]] = status["backlogs"] as? [String: [String: Any]] ?? [:]
         func failedRows(_ view: String) -> Int { (backlogs[view]?["rows"] as? NSNumber)?.intValue ?? 0 }
         let views: [String] = (status["views"] as? [String: Any] ?? [:]).keys.filter(isShown).sorted()
-        let failing: [String] = views.filter { failedRows($0) > 0 }
+        let failing: [String] = views.filter { failedRows($0) > 0 }.sorted { failedRows($0) > failedRows($1) }
         var failures: [String] = failing.compactMap {
             Display.failure(of: TableText.printable($0), rows: failedRows($0))
         }
         if failing.count > Alike.shownMax {
-            let names: String = TableText.printable(Alike.list(failing))
+            let names: String = TableText.printable(Alike.list(failing.map { "\($0) (\(failedRows($0)))" }))
             failures = ["rows failed in \(failing.count) views: \(names); see why with: dataprism tail VIEW.dead"]
         }
         let notes = failures + Self.notes(status).flatMap(\.lines)

@@ -70,8 +70,10 @@ extension [ReleaseEffect] {
     fileprivate var lines: [String] {
         guard !isEmpty else { return [] }
         let width: Int = Swift.min(map(\.id.count).max() ?? 0, 32)
-        // Only harmless effects are folded, because a user accepts the others by their ids.
-        let endings: [String?] = Alike.endings(of: map { $0.verdict == .harmless ? $0.text : "" })
+        // Only harmless effects are folded, because a user accepts the others by their ids. Each dropped relation
+        // keeps its line, so that nobody drops one without having seen its name.
+        let foldable: [String] = map { $0.verdict == .harmless && !$0.id.hasPrefix("drop:") ? $0.text : "" }
+        let endings: [String?] = Alike.endings(of: foldable)
         var lines: [String] =
             ["", "effects:"]
             + zip(self, endings).compactMap { (effect: ReleaseEffect, ending: String?) -> String? in

@@ -40,7 +40,7 @@ extension Catalog {
         let names: [String] = relations(among: ids).filter { $0.inactive == nil }.map {
             "\($0.kind.word) \(name(of: $0.id))"
         }
-        return names.isEmpty ? nil : "drop cascades to \(Alike.list(names))"
+        return names.isEmpty ? nil : "drop cascades to \(Alike.list(names, limit: 20))"
     }
 
     /// Returns the relation that a sink's statement reads. nil for the versions of other relations.

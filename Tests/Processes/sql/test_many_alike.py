@@ -23,7 +23,7 @@ def test_a_drop_counts_its_views_and_alerts(bare: Bare) -> None:
         own.add_notice_handler(lambda notice: notices.append(notice.message_primary))
         own.execute("DROP TABLE t CASCADE")
     told = " ".join(notices)
-    assert "and 25 more" in told and told.count("so it fires") == 1 and "likewise for 7 others" in told
+    assert "and 10 more" in told and told.count("so it fires") == 1 and "likewise for 7 others" in told
 
 
 def test_a_plan_folds_its_harmless_effects(bare: Bare, folder: Path) -> None:
@@ -31,9 +31,13 @@ def test_a_plan_folds_its_harmless_effects(bare: Bare, folder: Path) -> None:
     (folder / "views.sql").write_text("CREATE TABLE t (a int);" + views())
     told = bare.command("release", "plan", str(folder / "views.sql"))
     assert told.count("is added") == 1 and "likewise for 29 others" in told
+    bare.command("release", "apply", str(folder / "views.sql"))
+    (folder / "views.sql").write_text("CREATE TABLE t (a int);")
+    told = bare.command("release", "plan", str(folder / "views.sql"))
+    assert all(f"drop:v{number:02}" in told for number in range(30)), told
 
 
 def test_status_counts_the_views_with_failed_rows(bare: Bare) -> None:
     bare.start().sql("CREATE TABLE t (a int);" + views("1 / a"))
     bare.append("t", [{"a": 0}])
-    until("one line", lambda: "rows failed in 30 views: v00, v01, v02, v03, v04 and 25 more;" in bare.command("status"))
+    until("one line", lambda: "rows failed in 30 views: v00 (1), v01 (1), v02 (1), v03 (1), v04 (1) and 25 more;" in bare.command("status"))
