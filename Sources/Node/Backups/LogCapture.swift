@@ -18,7 +18,7 @@ struct LogCapture {
     ///   - copied: spans that the copy has already.
     ///   - take: stores a chunk.
     init(
-        _ source: LogSource, copied: [LogSpan] = [], _ files: inout SnapshotFiles,
+        _ source: LogSource, copied: [LogSpan], _ files: inout SnapshotFiles,
         take: (LogSpan, LogChunk) async throws -> Void
     ) async throws {
         var copied = copied

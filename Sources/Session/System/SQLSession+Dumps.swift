@@ -33,9 +33,8 @@ extension SQLSession {
             }
         }
         guard !lacking.isEmpty else { return nil }
-        let more: String = lacking.count > 100 ? " and \(lacking.count - 100) more" : ""
         return
-            "the dump lacks \(lacking.prefix(100).joined(separator: ", "))\(more). SHOW CREATE gives their statements, and dataprism backup saves everything"
+            "the dump lacks \(Alike.list(lacking, limit: 100)). SHOW CREATE gives their statements, and dataprism backup saves everything"
     }
 }
 

@@ -97,12 +97,12 @@ final class NATSConsumer: BusConsumer {
             start =
                 "\"by_start_time\",\"opt_start_time\":\"\(String(decoding: text, as: UTF8.self).replacing(" ", with: "T"))Z\""
         }
-        let filter: String = isWhole ? "" : ",\"filter_subject\":\(NATSLink.quoted(subject))"
+        let filter: String = isWhole ? "" : ",\"filter_subject\":\(JSONFormat.quoted(subject))"
         let settings: String =
             "\"durable_name\":\"\(name)\",\"deliver_policy\":\(start),\"ack_policy\":\"\(acknowledgesEach ? "explicit" : "all")\""
         return try link.ask(
             "CONSUMER.DURABLE.CREATE.\(stream.name).\(name)",
-            "{\"stream_name\":\(NATSLink.quoted(stream.name)),\"config\":{\(settings),\"max_ack_pending\":-1\(filter)}}"
+            "{\"stream_name\":\(JSONFormat.quoted(stream.name)),\"config\":{\(settings),\"max_ack_pending\":-1\(filter)}}"
         )
             ?? []
     }

@@ -126,11 +126,4 @@ final class NATSLink {
         var value: UnsafePointer<CChar>?
         return natsMsgHeader_Get(message, name, &value) == NATS_OK ? value.map { String(cString: $0) } : nil
     }
-
-    /// Returns `text` as a JSON string.
-    static func quoted(_ text: String) -> String {
-        var (text, bytes): (String, [UInt8]) = (text, [])
-        text.withUTF8 { JSONFormat.appendString($0, to: &bytes) }
-        return String(decoding: bytes, as: UTF8.self)
-    }
 }

@@ -115,7 +115,8 @@ final class NATSPublisher: BusPublisher {
     }
 
     func look(at route: String?) throws(ConnectorError) {
-        guard let route, let answer: [UInt8] = try link.ask("STREAM.NAMES", "{\"subject\":\(NATSLink.quoted(route))}"),
+        guard let route,
+            let answer: [UInt8] = try link.ask("STREAM.NAMES", "{\"subject\":\(JSONFormat.quoted(route))}"),
             FieldPath.text("streams.0", in: answer) == nil
         else { return }
         throw link.failure("no stream takes the subject \"\(route)\": create one", isMissing: true)

@@ -47,7 +47,7 @@ struct NATSStream {
     {
         guard start < end,
             let answer: [UInt8] = try link.ask(
-                "STREAM.MSG.GET.\(name)", "{\"seq\":\(start + 1),\"next_by_subj\":\(NATSLink.quoted(subject))}",
+                "STREAM.MSG.GET.\(name)", "{\"seq\":\(start + 1),\"next_by_subj\":\(JSONFormat.quoted(subject))}",
                 absent: [NATSLink.noMessage]),
             let sequence: Int64 = FieldPath.integer("message.seq", in: answer), sequence > start, sequence <= end
         else { return nil }

@@ -91,9 +91,5 @@ struct JSONSchemaFormat: SchemaWriting, DescribedFormat {
 
 extension String {
     /// The text as a JSON string, including the quotes.
-    var asJSON: String {
-        var (own, text): (String, [UInt8]) = (self, [])
-        own.withUTF8 { JSONFormat.appendString($0, to: &text) }
-        return String(decoding: text, as: UTF8.self)
-    }
+    var asJSON: String { JSONFormat.quoted(self) }
 }
