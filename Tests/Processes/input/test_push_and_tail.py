@@ -96,7 +96,8 @@ def test_one_command_stands_for_each_job(bare: Bare, folder: Path) -> None:
     shell = Shell(folder, bare.start())
     assert re.findall(r"^(\w+) SUBCOMMANDS", shell.run("--help"), re.MULTILINE) == ["DAILY", "DATA", "DIAGNOSIS", "OPERATIONS", "ACCESS"]
     for group in "log", "snapshot", "backup":
-        assert not re.search(r"^  (verify|backup|export|found) ", shell.run(group, "--help"), re.MULTILINE)
+        assert not re.search(r"^  (verify|backup|found) ", shell.run(group, "--help"), re.MULTILINE)
+    assert re.findall(r"^  (export|import) ", shell.run("snapshot", "--help"), re.MULTILINE) == ["export", "import"]
     bare.sql("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)")
     shell.ask("snapshot", "create")
     epoch = str(bare.sql("TABLE dataprism.snapshots")[-1]["epoch"])
