@@ -460,12 +460,12 @@ final class PolledSplit {
             return table.schema.primaryKey.map { table.schema.columns[$0].name }.compactMap { name in
                 let value: String? =
                     name == options.text(BusPart.parameter.name)
-                    ? NATSLink.quoted(parameter)
+                    ? JSONFormat.quoted(parameter)
                     : fields.fields.lazy.filter {
                         String(decoding: $0.name, as: UTF8.self).lowercased() == name.lowercased()
                     }
                     .first.map { String(decoding: $0.value, as: UTF8.self) }
-                return value.map { "\(NATSLink.quoted(name)):\($0)" }
+                return value.map { "\(JSONFormat.quoted(name)):\($0)" }
             }
         }
         return members.count == table.schema.primaryKey.count ? "{\(members.joined(separator: ","))}" : nil
