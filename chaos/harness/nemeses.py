@@ -365,9 +365,9 @@ def lost_log(fault):
         for folder in (system.files / "log", system.snapshots):
             shutil.rmtree(folder)
         try:
-            chores.command("restore", chores.place, "--log", system.log, "--snapshots", system.snapshots)
+            chores.command("backup", "restore", chores.place, "--log", system.log, "--snapshots", system.snapshots)
             # No target is ahead of this backup.
-            chores.command("resume", "--log", system.log)
+            chores.command("backup", "resume", "--log", system.log)
         except Refused as refusal:
             raise Violation(f"the backup cannot be restored: {refusal}") from None
     return True
