@@ -102,7 +102,7 @@ def replace(node):
     command = [binary(), "dev", node.pipeline, "--data", node.data, "--http", f"127.0.0.1:{node.port}", "--replace"]
     refusal = subprocess.run(command, capture_output=True, text=True, timeout=120, check=False).stderr
     expect(refusal, '"all_sales" cannot be computed again' in refusal, True)
-    node.process = subprocess.Popen([*command, "--accept", re.search(r"--accept '(.*)'", refusal)[1]], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+    node.process = subprocess.Popen([*command, "--accept", re.search(r"--accept '(history:[^']*)'", refusal)[1]], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
     node.wait_ready(120)
     totals(node, {"all_sales": (0, None), "later_sales": (1, 7), "later_stock": (49, 50)})
     print("  --replace names what would be lost, and needs --accept")
