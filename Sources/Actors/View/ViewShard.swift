@@ -291,7 +291,7 @@ package actor ViewShard {
     func succeed(_ former: ViewShard, _ prefilter: SlicePrefilter, difference: [Delta]) {
         // SAFETY: both shards are on this thread.
         nonisolated(unsafe) var taken: (table: ViewTable, predecessors: [Predecessor]) = (table, [])
-        // SAFETY: the same.
+        // SAFETY: only this thread uses the prefilter.
         nonisolated(unsafe) let prefilter: SlicePrefilter = prefilter
         former.assumeIsolated { old in
             _ = old.catchUp()
